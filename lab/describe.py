@@ -72,7 +72,7 @@ def listeners() -> dict[str, str]:
     # These imports are slow, and no other command needs them.
     from strongbox.engine.settings import SettingsError
     from strongbox.inventory.loader import read_cluster
-    from strongbox.wiring import listener_addresses
+    from strongbox.wiring.host_context import listener_addresses
 
     try:
         cluster = read_cluster(INVENTORY)

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from strongbox.cli.status_findings import HostStatus, QuorumStatus
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io._problem import Problem
-from strongbox.roles.controller.facts import ObservedController
+from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.kafka.deploy import describe_pending_record_limit
-from strongbox.roles.kafka.facts import ObservedBroker
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
@@ -34,7 +34,7 @@ from strongbox.roles.volumes.plan import (
     needs_unlocking,
 )
 from strongbox.roles.volumes.token import Purpose
-from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.roles.zookeeper.restart_safety import ServerMode, parse_server_state
 from strongbox.services.host.service_state import ServiceState
 from strongbox.wiring import HostContext, get_host_context

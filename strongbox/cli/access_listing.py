@@ -14,8 +14,8 @@ from rich.console import Console
 from rich.table import Table
 
 from strongbox.cli import common
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, inventory_option
+from strongbox.cli.command_group import CliError, echo_advice
+from strongbox.cli.common import inventory_option
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.access.client_usage_log import format_utc_minute, suggest_acl_entry

@@ -14,30 +14,22 @@ from dataclasses import dataclass, field
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
+from strongbox.engine._call_format import NoResponseError
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.roles.access import acl_format, revocation_list
-from strongbox.roles.access.client_usage_log import (
-    ANONYMOUS,
-    UsageLog,
-    UsageRecord,
-    filter_application_usage,
-    merge_usage_logs,
-)
+from strongbox.roles.access.client_usage_log import filter_application_usage, merge_usage_logs
 from strongbox.roles.access.host.reconcile import AccessListing
+from strongbox.roles.access.host.usage_log import ANONYMOUS, UsageLog, UsageRecord
 from strongbox.roles.access.operations import fetch_usage_log, query_access_listing
 from strongbox.roles.access.plan import find_revocation_acls
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.runtime.cli_host_queries import (
-    HostConnections,
-    NoResponseError,
-    open_inventory_connections,
-)
+from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections
 from strongbox.services.broker_confirmation import rank_brokers
-from strongbox.services.broker_controller_common import BROKER_PRINCIPAL
 from strongbox.wiring.access import (
     build_broker_connections,
     client_usage_log_paths,

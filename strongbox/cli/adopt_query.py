@@ -14,6 +14,7 @@ from functools import partial
 from strongbox.cli.adopt_compatibility import ExistingBroker
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import exchange_frame
 from strongbox.protocol.kafka_api import (
     BROKER,
@@ -24,7 +25,6 @@ from strongbox.protocol.kafka_api import (
     UNREGISTER_MIN_LEVEL,
     ClusterMetadata,
     ConfigEntry,
-    ProtocolError,
     Transport,
     describe_log_dirs_request,
     fetch_api_versions,

@@ -16,17 +16,15 @@ import click
 from click.core import ParameterSource
 from rich.console import Console
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import (
+from strongbox.cli.command_group import (
     EXIT_FINDINGS,
     EXIT_OK,
     EXIT_UNKNOWN,
     CliError,
     CliGroup,
-    build_table,
-    choose_inventory,
-    optional_inventory,
+    echo_advice,
 )
+from strongbox.cli.common import build_table, choose_inventory, optional_inventory
 from strongbox.operator_io.text import count_with_noun, decode_text, escape_unprintable
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import (

@@ -9,7 +9,8 @@ from typing import Any, TypeVar
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.engine._call_format import HostCallError, NoResponseError
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.roles.audit.event_format import describe_event_loss, format_utc_ms
 from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints
@@ -24,7 +25,7 @@ from strongbox.roles.audit.remote_chain import (
     merge_chain_reports,
     verify_readable_part,
 )
-from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
+from strongbox.runtime.cli_host_queries import open_inventory_connections
 from strongbox.wiring.audit_log_dirs import (
     audit_dirs_by_host,
     controllers_awaiting_migration,

@@ -16,8 +16,8 @@ import click
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, ask_to_confirm, inventory_option, load_cluster_for_cli
+from strongbox.cli.command_group import CliError, echo_advice
+from strongbox.cli.common import ask_to_confirm, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import escape_unprintable

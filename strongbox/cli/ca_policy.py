@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.command_group import CliError, echo_advice
+from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.roles.tls.key_services.settings import get_key_service_client
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.common import CliError, ask_to_confirm, inventory_option, load_cluster_for_cli
+from strongbox.cli.command_group import CliError
+from strongbox.cli.common import ask_to_confirm, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.migrations import client_records, revocations
 from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests

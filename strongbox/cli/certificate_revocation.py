@@ -11,7 +11,7 @@ from typing import NamedTuple
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.cli.principal_revocation import ROTATE, RevokeError, resolve_skipped_hosts
+from strongbox.cli.principal_revocation import resolve_skipped_hosts
 from strongbox.cli.serial_numbers import TypedSerial, parse_serial
 from strongbox.engine.host_calls import host_call, run_calls
 from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
@@ -39,7 +39,7 @@ from strongbox.roles.tls.pki.trust_anchor import TrustError
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope, plan_revocations
 from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections
-from strongbox.runtime.revocation import deliver_revocations as deliver_revocations
+from strongbox.runtime.revocation import ROTATE, RevokeError, deliver_revocations
 from strongbox.wiring.client_certificates import (
     build_revocation_scope,
     list_external_subjects,

@@ -9,16 +9,14 @@ from pathlib import Path
 import click
 from rich.console import Console
 
-from strongbox.cli.common import (
+from strongbox.cli.command_group import (
     EXIT_FINDINGS,
     EXIT_OK,
     EXIT_UNKNOWN,
     CliError,
-    InventoryFirstCommand,
-    inventory_argument,
-    json_option,
     replace_inventory_placeholder,
 )
+from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option
 from strongbox.operator_io.errors import OperatorError
 
 

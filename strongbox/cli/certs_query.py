@@ -13,6 +13,7 @@ from typing import Any
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
+from strongbox.engine._call_format import NoResponseError
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.expiry_report import CertificateReport, CertificateStatus
 from strongbox.roles.tls.facts import (
@@ -30,9 +31,10 @@ from strongbox.roles.tls.pki import cluster_cas, external_ca, issued_client_cert
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.volumes.operations import make_volume_state_probe
-from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
-from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
+from strongbox.runtime.cli_host_queries import open_inventory_connections
+from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import list_certificates_in_use
+from strongbox.wiring.host_context import build_rotation_hosts
 from strongbox.wiring.locked_hosts import list_locked_volumes
 
 #: A host's stores, and the certificates that its ports present. None if they could not be read.

@@ -11,8 +11,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.messages import list_signing_key_setup_steps
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
@@ -40,14 +39,14 @@ from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.settings import ClientDelivery
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.wiring import (
+from strongbox.wiring.host_context import listener_addresses
+from strongbox.wiring.message_encryption_config import ApplicationEncryption
+from strongbox.wiring.shared_role_inputs import (
     build_oauth_client_config,
     choose_bundle_compression,
     external_auth_apps_by_listener,
-    listener_addresses,
     principal_clash_problem,
 )
-from strongbox.wiring.message_encryption_config import ApplicationEncryption
 
 operator_option = click.option(
     "--operator", is_flag=True, help="NAME is a person or tool that administers the cluster."

@@ -20,15 +20,14 @@ from strongbox.cli.client import (
     refuse_operator_with_listener,
     write_bundle,
 )
+from strongbox.cli.command_group import CliError, replace_inventory_placeholder
 from strongbox.cli.common import (
-    CliError,
     build_table,
     end_with_next_steps,
     inventory_option,
     json_option,
     load_cluster_for_cli,
     print_json,
-    replace_inventory_placeholder,
 )
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster

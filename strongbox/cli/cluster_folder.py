@@ -10,7 +10,8 @@ from contextlib import chdir, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.cli.common import CliError, load_cluster_for_cli
+from strongbox.cli.command_group import CliError
+from strongbox.cli.common import load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import CommandForm, use_command_form

@@ -14,15 +14,10 @@ from typing import Any, TypeVar
 import click
 from rich.table import Table
 
-from strongbox.cli.command_group import EXIT_FINDINGS as EXIT_FINDINGS
-from strongbox.cli.command_group import EXIT_OK as EXIT_OK
-from strongbox.cli.command_group import EXIT_UNKNOWN as EXIT_UNKNOWN
-from strongbox.cli.command_group import INVENTORY_KEY
-from strongbox.cli.command_group import CliError as CliError
-from strongbox.cli.command_group import CliGroup as CliGroup
-from strongbox.cli.command_group import echo_advice as echo_advice
 from strongbox.cli.command_group import (
-    replace_inventory_placeholder as replace_inventory_placeholder,
+    EXIT_UNKNOWN,
+    INVENTORY_KEY,
+    CliError,
 )
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
@@ -32,9 +27,9 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     INVENTORY_VARIABLE,
     CommandForm,
+    list_inventories,
     use_command_form,
 )
-from strongbox.operator_io.suggested_commands import list_inventories as list_inventories
 from strongbox.operator_io.text import abbreviate, escape_unprintable
 from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.roles.custody.protocol import CustodyError

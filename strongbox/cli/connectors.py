@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 import click
 from rich.console import Console
 
-from strongbox.cli.common import EXIT_FINDINGS, EXIT_OK, build_table, inventory_option
+from strongbox.cli.command_group import EXIT_FINDINGS, EXIT_OK
+from strongbox.cli.common import build_table, inventory_option
 
 if TYPE_CHECKING:
     from strongbox.roles.connectors.host.reconcile import ConnectorSummary

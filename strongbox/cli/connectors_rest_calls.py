@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from strongbox.engine._call_format import NoResponseError
 from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.errors import OperatorError
@@ -15,7 +16,7 @@ from strongbox.roles.connectors.host.reconcile import (
 )
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.operations import REST_LIMIT_S
-from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
+from strongbox.runtime.cli_host_queries import open_inventory_connections
 from strongbox.wiring.connectors import rest_connection_by_worker
 
 T = TypeVar("T")

@@ -13,9 +13,8 @@ from typing import Any
 import click
 from rich.console import Console
 
-from strongbox.cli.command_group import echo_advice
+from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.common import (
-    CliError,
     build_table,
     end_with_next_steps,
     inventory_option,

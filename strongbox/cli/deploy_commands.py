@@ -11,16 +11,8 @@ from typing import Any
 import click
 
 from strongbox.cli import drift_check
-from strongbox.cli.common import (
-    EXIT_FINDINGS,
-    EXIT_OK,
-    EXIT_UNKNOWN,
-    InventoryFirstCommand,
-    echo_advice,
-    inventory_argument,
-    json_option,
-    print_json,
-)
+from strongbox.cli.command_group import EXIT_FINDINGS, EXIT_OK, EXIT_UNKNOWN, echo_advice
+from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option, print_json
 from strongbox.cli.deploy_catalog import list_deploys
 from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.operator_io.text import count_with_noun

@@ -11,16 +11,8 @@ from typing import TYPE_CHECKING
 import click
 from rich.console import Console
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import (
-    EXIT_FINDINGS,
-    EXIT_OK,
-    EXIT_UNKNOWN,
-    CliError,
-    InventoryFirstCommand,
-    build_table,
-    inventory_argument,
-)
+from strongbox.cli.command_group import EXIT_FINDINGS, EXIT_OK, EXIT_UNKNOWN, CliError, echo_advice
+from strongbox.cli.common import InventoryFirstCommand, build_table, inventory_argument
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from strongbox.inventory.loader import read_cluster

@@ -14,7 +14,7 @@ import pyinfra_cli  # noqa: F401
 from cryptography import x509
 
 from strongbox.cli.certificate_revocation import list_open_doors
-from strongbox.cli.principal_revocation import ROTATE, RevokeError, resolve_skipped_hosts
+from strongbox.cli.principal_revocation import resolve_skipped_hosts
 from strongbox.engine.settings import CLIENT_NAME, HOSTNAME
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.connect.files import PRINCIPAL
@@ -27,8 +27,10 @@ from strongbox.runtime.cli_host_queries import (
     open_inventory_connections,
 )
 from strongbox.runtime.revocation import (
+    ROTATE,
     UNCHANGED,
     RevocationTarget,
+    RevokeError,
     find_holders,
     list_applications,
     parse_address,

@@ -10,7 +10,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, TypeVar
 
 from strongbox.cli._search_synonyms import SYNONYMS
-from strongbox.operator_io.errors import OperatorError
+from strongbox.cli.command_group import CliError
 
 if TYPE_CHECKING:
     import sqlite3
@@ -73,14 +73,14 @@ def _index_sections(sections: Sequence[tuple[str, str, str]]) -> sqlite3.Connect
     try:
         import sqlite3  # only a search needs it
     except ImportError:
-        raise OperatorError(_NO_FTS5) from None
+        raise CliError(_NO_FTS5) from None
     database = sqlite3.connect(":memory:")
     try:
         for number, table in enumerate(_FIELD_WEIGHTS):
             _index_texts(database, table, (section[number] for section in sections))
     except sqlite3.OperationalError:
         database.close()
-        raise OperatorError(_NO_FTS5) from None
+        raise CliError(_NO_FTS5) from None
     return database
 
 

@@ -14,8 +14,8 @@ from typing import NoReturn
 
 import click
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.command_group import CliError, echo_advice
+from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
 from strongbox.roles.clients import client_bundle

@@ -20,7 +20,7 @@ from confluent_kafka.admin import (
 from strongbox_messages import load_properties, topic_scan
 from strongbox_messages.scan import Needed
 
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, format_client_error, main
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError, ServedKey

@@ -17,7 +17,7 @@ from strongbox_messages import SettingsError, load_properties, topic_scan
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.scan import Needed, Scan
 
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.roles.messages.settings import EncryptedTopic, MessagesSettings
 

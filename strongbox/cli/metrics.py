@@ -9,8 +9,8 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.command_group import CliError, echo_advice
+from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.clients import client_bundle
@@ -19,7 +19,7 @@ from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
 from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
-from strongbox.wiring import metrics_scrape_targets
+from strongbox.wiring.host_context import metrics_scrape_targets
 
 # The name, operator flag and listener under which Prometheus is in the list of issued certificates.
 _PROMETHEUS = ("prometheus", True, issued_client_certs.METRICS)

@@ -31,7 +31,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, ConfigResource
 from strongbox_messages import load_properties
 
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, format_client_error, main
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.suggested_commands import rewrite_data_as_flags

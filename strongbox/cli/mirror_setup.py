@@ -12,11 +12,8 @@ from typing import NoReturn
 import click
 
 from strongbox.cli.cluster_folder import ClusterFolder
-from strongbox.cli.common import (
-    CliError,
-    inventory_option,
-    json_option,
-)
+from strongbox.cli.command_group import CliError
+from strongbox.cli.common import inventory_option, json_option
 from strongbox.cli.messages import run_module_and_exit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
@@ -26,7 +23,8 @@ from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer
 from strongbox.roles.connectors.mirrors import CONSUMER, PRODUCER, REPLICATION_PROPERTIES, TASKS
 from strongbox.roles.connectors.settings import mirror_connector_names
-from strongbox.wiring import listener_addresses, principal_clash_problem
+from strongbox.wiring.host_context import listener_addresses
+from strongbox.wiring.shared_role_inputs import principal_clash_problem
 
 _NAME, _FILE = "mirror", "mirror.properties"
 # ACLs are declared in each cluster, not mirrored: a principal that may copy ACLs could grant itself

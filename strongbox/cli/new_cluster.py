@@ -17,7 +17,8 @@ import click
 
 from strongbox import project
 from strongbox.cli.ca_commands import create_missing_cas
-from strongbox.cli.common import CliError, load_cluster_for_cli
+from strongbox.cli.command_group import CliError
+from strongbox.cli.common import load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.host_identity import CONFIRM_SETTING, IDENTITY_SETTING
@@ -31,7 +32,7 @@ from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.custody import age_identity
 from strongbox.roles.tls.pki import ca_passphrase
 from strongbox.system.archive_spec import parse_sha512
-from strongbox.wiring import archive_problems
+from strongbox.wiring.shared_role_inputs import archive_problems
 
 _KEYS = Path("~/.config/strongbox")
 _KNOWN_HOSTS = "known_hosts"

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 import click
 
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.engine.settings import _suggest_ip_address, validate_principal_name
 from strongbox.operator_io import _prompts
 from strongbox.operator_io.text import count_with_noun

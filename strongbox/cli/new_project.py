@@ -13,7 +13,7 @@ import click
 from click.core import ParameterSource
 
 from strongbox import project
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.cli.new_cluster import create_cluster
 from strongbox.cli.new_dialog import Dialog, parse_by_host, parse_targets, validate_application
 from strongbox.inventory.secret_files import list_secret_paths, list_shared_paths

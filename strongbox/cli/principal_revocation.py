@@ -13,6 +13,7 @@ import pyinfra_cli  # noqa: F401
 
 from strongbox.cli.access_query import query_any_broker_for_access
 from strongbox.cli.command_group import echo_advice
+from strongbox.engine._call_format import NoResponseError
 from strongbox.engine.host_calls import RefusedHostError, host_call
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
@@ -39,13 +40,8 @@ from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.client_keys import ClientKeys
 from strongbox.roles.tls.pki.trust_anchor import TrustError
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.runtime.cli_host_queries import (
-    HostConnections,
-    NoResponseError,
-    open_inventory_connections,
-)
-from strongbox.runtime.revocation import ROTATE as ROTATE
-from strongbox.runtime.revocation import RevokeError as RevokeError
+from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections
+from strongbox.runtime.revocation import ROTATE, RevokeError
 from strongbox.services.broker_confirmation import (
     describe_unconfirmed_brokers,
     query_unconfirmed_brokers,

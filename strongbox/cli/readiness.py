@@ -13,14 +13,9 @@ from pathlib import Path
 import click
 
 from strongbox import project
-from strongbox.cli.common import (
-    EXIT_FINDINGS,
-    EXIT_OK,
-    CliError,
-    inventory_option,
-    json_option,
-    print_json,
-)
+from strongbox.cli.command_group import EXIT_FINDINGS, EXIT_OK, CliError
+from strongbox.cli.common import inventory_option, json_option, print_json
+from strongbox.compliance._acceptance import REASON_PLACEHOLDER
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
 from strongbox.operator_io.suggested_commands import rewrite_commands
@@ -30,7 +25,6 @@ from strongbox.runtime.process_secrets import remove_passphrase_from_env
 from strongbox.wiring._readiness.readiness import (
     EARLIER_RELEASES,
     FOLDER_IN_GIT,
-    REASON_PLACEHOLDER,
     Command,
     Item,
     State,

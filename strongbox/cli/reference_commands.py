@@ -9,7 +9,9 @@ import click
 from rich.console import Console
 
 from strongbox.cli import command_reference, main, manual_search, reference_pages
-from strongbox.cli.common import CliError, build_table, json_option, print_json
+from strongbox.cli.command_group import CliError
+from strongbox.cli.common import build_table, json_option, print_json
+from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.operator_io.text import count_with_noun
 from strongbox.wiring import verification_inputs
 
@@ -34,7 +36,7 @@ def settings(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
     if markdown:
         _print_markdown_page(reference_pages.render_settings_page, words, as_json)
         return
-    rows = [item for row in reference_pages.list_setting_rows() for item in row.flatten()]
+    rows = [item for row in list_setting_rows() for item in row.flatten()]
     exact_matches = [
         item for row in rows if row.has_name(" ".join(words)) for item in row.flatten()
     ]

@@ -6,11 +6,8 @@ from collections.abc import Sequence
 
 import click
 
-from strongbox.cli.common import (
-    CliError,
-    inventory_option,
-    replace_inventory_placeholder,
-)
+from strongbox.cli.command_group import CliError, replace_inventory_placeholder
+from strongbox.cli.common import inventory_option
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.roles.tls.pki.issued_client_certs import skipping_damaged_records
 

@@ -16,8 +16,8 @@ from typing import Any
 
 import click
 
-from strongbox.cli.command_group import _normalize_deploy_name
-from strongbox.cli.common import CliError, CliGroup, inventory_option
+from strongbox.cli.command_group import CliError, CliGroup, _normalize_deploy_name
+from strongbox.cli.common import inventory_option
 from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, read_docstring
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
 from strongbox.inventory.loader import WRONG_FOLDER_HINT

@@ -12,15 +12,13 @@ from typing import Any
 
 import click
 
-from strongbox.cli.common import (
+from strongbox.cli.command_group import (
     EXIT_FINDINGS,
     EXIT_OK,
     EXIT_UNKNOWN,
-    InventoryFirstCommand,
-    inventory_argument,
-    json_option,
     replace_inventory_placeholder,
 )
+from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option
 from strongbox.cli.status_findings import (
     ClusterStatus,
     Finding,

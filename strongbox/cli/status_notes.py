@@ -19,7 +19,7 @@ from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import make_paths_probe
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.controller.facts import ObservedController
+from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.controller.restart_safety import finalise_upgrade_command
 from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.hardening.files import NEEDRESTART

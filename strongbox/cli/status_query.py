@@ -29,9 +29,10 @@ from strongbox.cli._status_services import (
     has_unloaded_stores,
 )
 from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus
+from strongbox.engine._call_format import HostCallError, NoResponseError
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call, run_calls
+from strongbox.engine.host_calls import HostCall, host_call, run_calls
 from strongbox.engine.host_identity import get_pin
 from strongbox.engine.operations import make_paths_probe
 from strongbox.inventory.cluster import Cluster, DeclaredHost
@@ -63,11 +64,7 @@ from strongbox.roles.tls.revocation_plan import (
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM
 from strongbox.roles.volumes.facts import make_volumes_probe
-from strongbox.runtime.cli_host_queries import (
-    HostConnections,
-    NoResponseError,
-    open_inventory_connections,
-)
+from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections
 from strongbox.runtime.ssh.login_failures import advise_on_login_failure
 from strongbox.services.host.disk_failures import read_disk_failures
 from strongbox.services.host.service_state import RELOAD_S, measure_disk_usage

@@ -11,7 +11,7 @@ Example:
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.ebs.deploy import provision_ebs_volumes
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import build_ebs_hosts
+from strongbox.wiring.host_context import build_ebs_hosts
 
 NEEDS = DeployNeeds(
     all_hosts="it changes volumes in AWS, and must first see which of them each host uses"

@@ -21,7 +21,8 @@ from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.kafka.shell_commands import make_in_sync_call
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring import HostContext, build_ebs_hosts, get_host_context, make_safe_to_stop_check
+from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring.host_context import build_ebs_hosts, make_safe_to_stop_check
 
 NEEDS = DeployNeeds(
     archive=ArchiveNeed.DIGEST,

@@ -35,13 +35,9 @@ from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import ensure_service_started, loop_with_barriers
 from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring import (
-    HostContext,
-    get_host_context,
-    hosts_in_restart_order,
-    make_safe_to_stop_check,
-)
+from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.departed_services import require_declared_services
+from strongbox.wiring.host_context import hosts_in_restart_order, make_safe_to_stop_check
 
 NEEDS = DeployNeeds(archive=ArchiveNeed.DIGEST, repeat_after_skip=True)
 

@@ -50,8 +50,9 @@ from strongbox.runtime._membership_steps import (
     report_unrenewed_voters,
 )
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
+from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
+from strongbox.wiring.host_context import build_rotation_hosts
 from strongbox.wiring.prechecks.stale_folder import record_commit_of_renewal
 
 # A routine renewal is *essential*, like an unlock: it must not be stopped by unrelated problems.

@@ -37,7 +37,7 @@ from strongbox.roles.volumes.plan import format_wipe_option
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime._membership_steps import check_members_for_unlock, find_drained_brokers
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.services.lifecycle import require_services_checked
+from strongbox.services._awaited_services import require_services_checked
 from strongbox.services.restored_metadata import keep_newest_metadata
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope

@@ -24,17 +24,9 @@ from pyinfra.api.state import BaseStateCallback
 from pyinfra.context import ctx_state
 from typing_extensions import override
 
+from strongbox.engine._call_format import DEFAULT_LIMIT_S, CallPayload, HostCallError, parse_reply
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import (
-    DEFAULT_LIMIT_S,
-    CallCommand,
-    CallPayload,
-    HostCall,
-    HostCallError,
-    host_call,
-    parse_reply,
-    try_calls,
-)
+from strongbox.engine.host_calls import CallCommand, HostCall, host_call, try_calls
 from strongbox.engine.probes import Probe, ProbeFact
 from strongbox.engine.ssh_channel import use_ssh_channel
 

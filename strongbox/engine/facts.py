@@ -15,7 +15,7 @@ from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
-from strongbox.engine.host.probe_dispatcher import END as END
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.service_accounts import Account, Group, User
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.package_managers import Manager

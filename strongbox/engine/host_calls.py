@@ -21,15 +21,12 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from pyinfra.context import ctx_state
 from typing_extensions import override
 
-from strongbox.engine._call_format import DEFAULT_LIMIT_S as DEFAULT_LIMIT_S
-from strongbox.engine._call_format import NEW_HOST as NEW_HOST
-from strongbox.engine._call_format import RUN_PROGRAM as RUN_PROGRAM
-from strongbox.engine._call_format import BaseCallCommand, Call
-from strongbox.engine._call_format import CallPayload as CallPayload
-from strongbox.engine._call_format import HostCallError as HostCallError
-from strongbox.engine._call_format import NoResponseError as NoResponseError
-from strongbox.engine._call_format import encode_program as encode_program
-from strongbox.engine._call_format import parse_reply as parse_reply
+from strongbox.engine._call_format import (
+    BaseCallCommand,
+    Call,
+    HostCallError,
+    NoResponseError,
+)
 from strongbox.engine.ssh_channel import use_ssh_channel
 
 T = TypeVar("T")

@@ -18,9 +18,10 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import ssh_channel
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host.tpm_identity import provide_identity
 from strongbox.engine.host.tpm_state import TPM_FIXES, describe_tpm_fault, read_storage_key_digest
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import (
     HostIdentityError,
     HostPin,

@@ -56,7 +56,6 @@ from strongbox.engine.file_plan import (
 )
 from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
-from strongbox.engine.host_calls import NoResponseError as NoResponseError
 from strongbox.engine.service_accounts import Account, create_account_command, explain_refusals
 from strongbox.operator_io._change import DESTRUCTIVE_MARK, Change
 from strongbox.operator_io.mask_secrets import mask_config_secrets

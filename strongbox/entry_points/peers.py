@@ -19,7 +19,7 @@ from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.header_authentication import list_header_backups
-from strongbox.wiring import volumes_by_host
+from strongbox.wiring.host_context import volumes_by_host
 
 _AT_ONCE = 8
 

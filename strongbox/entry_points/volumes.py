@@ -47,8 +47,7 @@ from strongbox.roles.volumes.operations import (
     has_volume_with_data,
 )
 from strongbox.roles.volumes.role import VolumesHostRole
-from strongbox.wiring import build_ebs_hosts, volumes_by_host
-from strongbox.wiring.host_context import check_ebs_volumes_in_aws
+from strongbox.wiring.host_context import build_ebs_hosts, check_ebs_volumes_in_aws, volumes_by_host
 from strongbox.wiring.prechecks.stale_folder import require_current_key_backups
 
 #: As ``volumes_layout``: the settings of each volume, by its name.

@@ -24,9 +24,15 @@ from strongbox.engine.settings import (
     find_unknown_keys,
 )
 from strongbox.inventory.connect_acls import add_connect_deny_acls
-from strongbox.inventory.service_catalog import BROKERS as BROKERS  # re-exported for deploys
-from strongbox.inventory.service_catalog import CONNECT, CONTROLLERS, GROUPS, SERVICES, UNITS
-from strongbox.inventory.service_catalog import ZOOKEEPERS as ZOOKEEPERS
+from strongbox.inventory.service_catalog import (
+    BROKERS,
+    CONNECT,
+    CONTROLLERS,
+    GROUPS,
+    SERVICES,
+    UNITS,
+    ZOOKEEPERS,
+)
 from strongbox.inventory.shared_hosts import find_port_clashes, select_services
 from strongbox.inventory.skip_settings import SkipSettings
 from strongbox.roles.access import settings as access_settings

@@ -10,8 +10,7 @@ from __future__ import annotations
 
 import re
 
-from strongbox.operator_io.secret_definition import MASK as MASK
-from strongbox.operator_io.secret_definition import SECRET_WORD, mask_between_kafka_errors
+from strongbox.operator_io.secret_definition import MASK, SECRET_WORD, mask_between_kafka_errors
 
 _NAME = "[A-Za-z0-9_./-]"
 # A file has no prose, so "pass" counts anywhere. `user_NAME` is how Kafka's PLAIN login module

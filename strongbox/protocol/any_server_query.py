@@ -10,11 +10,12 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     ClusterMetadata,
     ObservedQuorum,
-    ProtocolError,
+    Transport,
     describe_log_dirs_request,
     describe_quorum_request,
     metadata_request,
@@ -22,7 +23,6 @@ from strongbox.protocol.kafka_api import (
     parse_quorum,
     parse_topics_on_disk,
 )
-from strongbox.protocol.kafka_api import Transport as Transport  # re-exported
 
 BROKER_PRINCIPAL = "broker@cluster"
 PATIENCE_S = 30.0

@@ -15,8 +15,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, TypeVar
 
-from strongbox.protocol.codec import ProtocolError as ProtocolError  # re-exported
-from strongbox.protocol.codec import ResponseReader, encode_value, parse_schema
+from strongbox.protocol.codec import ProtocolError, ResponseReader, encode_value, parse_schema
 from strongbox.protocol.operator_attribution import current_operator_deploy_tag
 
 TOPIC, BROKER, BROKER_LOGGER = 2, 4, 8  # kinds of Kafka's config resources

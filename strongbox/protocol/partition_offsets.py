@@ -5,13 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from strongbox.protocol.any_server_query import ServerConnection, make_server_connect_function
-from strongbox.protocol.kafka_api import (
-    ClusterMetadata,
-    KafkaApi,
-    PartitionState,
-    ProtocolError,
-    Transport,
-)
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import ClusterMetadata, KafkaApi, PartitionState, Transport
 
 LATEST, EARLIEST = -1, -2
 _AS_CONSUMER = -1

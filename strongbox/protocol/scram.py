@@ -8,13 +8,8 @@ import hmac
 import re
 import secrets
 
-from strongbox.protocol.kafka_api import (
-    AUTHENTICATE,
-    HANDSHAKE,
-    ProtocolError,
-    ScramCredential,
-    Transport,
-)
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ScramCredential, Transport
 
 REFUSED = 58  # SASL_AUTHENTICATION_FAILED
 _LEAST = 4096  # iterations; with fewer, a fake broker could guess the password

@@ -5,7 +5,7 @@ from __future__ import annotations
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.runtime._membership_steps import check_members_for_unlock
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import volumes_by_host
+from strongbox.wiring.host_context import volumes_by_host
 
 
 def begin_key_deploy() -> dict[str, VolumesHost]:

@@ -9,7 +9,7 @@ from functools import partial
 from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError, PyinfraError
 
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import is_host_in_limit, once_per_run, warn_of_destructive_change
 from strongbox.engine.run_options import get_run_options

@@ -21,8 +21,8 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import State
 from pyinfra.context import ctx_config, ctx_state
 
-from strongbox.engine.host_calls import HostCallError, RefusedHostError
-from strongbox.engine.host_calls import NoResponseError as NoResponseError
+from strongbox.engine._call_format import HostCallError, NoResponseError
+from strongbox.engine.host_calls import RefusedHostError
 from strongbox.engine.host_identity import BY_UNLOCKING, HostIdentityError, prepare_pinned_hosts
 from strongbox.engine.operations import make_properties_probe
 from strongbox.engine.run_session import tune_ssh_connection

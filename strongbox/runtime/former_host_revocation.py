@@ -16,8 +16,8 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import (
     Commands,

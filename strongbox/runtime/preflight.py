@@ -58,10 +58,10 @@ from strongbox.runtime.run_reporter import RunReporter
 from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring import (
+from strongbox.wiring.connectors import plugin_problems
+from strongbox.wiring.shared_role_inputs import (
     archive_problems,
     authentication_problems,
-    plugin_problems,
     redaction_rule_problems,
     siem_file_problems,
 )

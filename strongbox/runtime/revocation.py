@@ -15,14 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 
+from strongbox.engine._call_format import NoResponseError
 from strongbox.engine.fact_cache import HostQuery
-from strongbox.engine.host_calls import (
-    HostCall,
-    NoResponseError,
-    advise_making_reachable,
-    host_call,
-    run_calls,
-)
+from strongbox.engine.host_calls import HostCall, advise_making_reachable, host_call, run_calls
 from strongbox.engine.host_identity import get_pin, list_pin_paths
 from strongbox.engine.run_session import LOCK
 from strongbox.inventory.cluster import Cluster, DeclaredHost

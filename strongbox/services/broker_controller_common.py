@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 
 from strongbox.engine.host_calls import HostCall, host_call
-from strongbox.protocol.any_server_query import BROKER_PRINCIPAL as BROKER_PRINCIPAL
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.services.host.quorum_admin import QuorumClient
 from strongbox.services.host.storage_format import STORAGE_TOOL_LIMIT_S, NodeStorage, format_storage

@@ -22,8 +22,7 @@ from strongbox.engine.settings import WEAKER, CommonSettings, Names, RoleSetting
 from strongbox.engine.templates import CachingEnvironment
 from strongbox.services import jvm_option_validation, replaced_classes
 from strongbox.services.host.disk_failures import UNITS_WITH_DATA, locate_record
-from strongbox.services.host.service_state import RENEWED as RENEWED
-from strongbox.services.host.service_state import STORES as STORES
+from strongbox.services.host.service_state import STORES
 from strongbox.services.log4j_redaction import RedactedLogConfig
 from strongbox.system.archive_spec import validate_archive_source, validate_digest_setting
 

@@ -67,13 +67,8 @@ from strongbox.services._awaited_services import (
     is_awaited,
     track_until_ready,
 )
-from strongbox.services._awaited_services import (
-    hosts_awaiting_readiness as hosts_awaiting_readiness,
-)
-from strongbox.services._awaited_services import (
-    require_services_checked as require_services_checked,
-)
-from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
+from strongbox.services.host.service_state import RENEWED, ServiceState
+from strongbox.services.java_service import JavaServiceHost, keystores_digest_command
 from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import (
@@ -83,7 +78,6 @@ from strongbox.services.restart_order import (
 )
 from strongbox.services.systemd_commands import (
     ReadinessCheck,
-    ServiceState,
     daemon_reload_command,
     record_loaded_keystores_command,
     start_unit_commands,

@@ -12,7 +12,6 @@ from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.services.host.readiness import StartWait, wait_until_command_succeeds
 from strongbox.services.host.service_state import RENEWED, STORES
-from strongbox.services.host.service_state import ServiceState as ServiceState  # re-exported
 from strongbox.services.java_service import fail_as_unmounted_command
 from strongbox.services.start_failure import Redact, StartAttempt, StartCallCommand, StartCommand
 

@@ -10,9 +10,10 @@ from typing import TypeVar
 from pyinfra import host, inventory
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.host_calls import HostCall, HostCallError
+from strongbox.engine.host_calls import HostCall
 from strongbox.engine.operations import get_path_states, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster

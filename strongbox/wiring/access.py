@@ -10,8 +10,9 @@ from itertools import compress, product
 from pyinfra import host, inventory, logger
 
 from strongbox.engine import fact_cache
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate

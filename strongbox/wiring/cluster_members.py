@@ -17,8 +17,8 @@ from strongbox.compliance.check_types import (
     PassEvidence,
     define_check,
 )
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
-from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit, require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.kafka_api import ObservedQuorum

@@ -31,7 +31,7 @@ from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.deploy import authenticate_ca_directory
 from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
+from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError, signing_key_id
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor, locate_anchor, read_anchor
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.system.archive_spec import (
@@ -418,7 +418,7 @@ def _is_signing_key_replaced(cluster: Cluster, writer: str, private: bytes) -> b
     # A writer of the CA directory can reorder the keys, but not change the anchor's dates.
     anchor = read_anchor(_locate_anchor(cluster))
     dates = anchor.list_writer_key_dates(writer) if anchor else {}
-    own = dates.get(signing_keys.signing_key_id(public))
+    own = dates.get(signing_key_id(public))
     return own is not None and own < max(dates.values())
 
 

@@ -55,11 +55,11 @@ from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.roles.volumes.scripts import build_zero_new_disk_command
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.services.broker_controller_common import ZookeeperAccess
+from strongbox.services.host.service_state import ServiceState
 from strongbox.services.java_service import UnitGuard
 from strongbox.services.lifecycle import ServiceLifecycle
 from strongbox.services.restart_order import TurnCandidate, predict_restart_sequence
 from strongbox.services.role import ServiceHostRole
-from strongbox.services.systemd_commands import ServiceState
 from strongbox.system.archive_spec import Archive, checksum_list_path
 from strongbox.wiring import (
     broker_inputs,

@@ -10,6 +10,7 @@ from pyinfra import inventory
 
 from strongbox.compliance.check_types import CheckResult, define_check
 from strongbox.engine import sudo
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host.sshd_probe import list_password_logins
 from strongbox.engine.host.tpm_state import (
     TPM_FIXES,
@@ -17,7 +18,7 @@ from strongbox.engine.host.tpm_state import (
     read_storage_key_digest,
     read_tpm_fault,
 )
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import describe_copied_tpm
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.operator_io.text import count_with_noun

@@ -26,7 +26,7 @@ from strongbox.roles.clients.client_bundle import (
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
+from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError, signing_key_id
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
 _ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
@@ -207,7 +207,7 @@ def register_writer_signing_key(
         signing_keys.derive_public_signing_key(writer, private),
         cryptoperiods.today_utc(),
     )
-    dated = trust_anchor.make_date_entry(writer, signing_keys.signing_key_id(public), today)
+    dated = trust_anchor.make_date_entry(writer, signing_key_id(public), today)
     issuer.add_to_anchor(trust_anchor.make_writer_entry(writer, public) | (dated if is_new else {}))
     folder = issuer.authorities.folder / issued_client_certs.FOLDER
     if not signing_keys.is_public_key_accepted(folder, writer, private):

@@ -13,10 +13,10 @@ from cryptography import x509
 from pyinfra import inventory
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compliance.check_types import CheckResult, bind_checks, define_check
+from strongbox.compliance.check_types import Check, CheckResult, bind_checks, define_check
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
-from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.run_options import get_run_options, is_on_command_line
 from strongbox.engine.tls_port_spec import Listener
@@ -26,7 +26,6 @@ from strongbox.roles.evidence import canary_crash_proof, checks_lost_to_weak_set
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.library_scan import LibraryScanner
 from strongbox.roles.evidence.model import (
-    Check,
     ExpectedBroker,
     ExpectedHost,
     KeyStore,

@@ -14,7 +14,7 @@ from strongbox.roles.access.plan import (
     plan_access_changes,
 )
 from strongbox.roles.connectors import plan as connector_plan
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.kafka.host.scram_users import ScramDiff
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certified_hosts, keystores, revoked_hosts, trust_anchor
@@ -46,7 +46,8 @@ from strongbox.roles.tls.rotation import deploy as rotation, expiry_recovery
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
 from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import build_rotation_hosts, departed_services, get_host_context
+from strongbox.wiring import departed_services, get_host_context
+from strongbox.wiring.host_context import build_rotation_hosts
 from strongbox.wiring.access import build_broker_connections
 from strongbox.wiring.prechecks.retention_precheck import announce_lower_limits
 
@@ -73,7 +74,7 @@ deploy.adopt()
 """
 # Single steps of deploys/rotate_certs.py, as the others wait for the services.
 _ROTATE = """\
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 loaded = ServiceState(running=True, enabled=True, started_with={"stores": "x"}, stores="x")
 hosts = replace(build_rotation_hosts(cluster), service=lambda _: loaded)
 """

@@ -23,7 +23,7 @@ from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.store_specs import HostCertificates
-from strongbox.wiring import build_rotation_hosts
+from strongbox.wiring.host_context import build_rotation_hosts
 from tests.fake.conftest import Inventory
 from tests.support.hosts.call_replies import answer
 from tests.unit.ca_directory import WORDS, directory_of

@@ -8,7 +8,7 @@ from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import cluster_cas, keystores, private_keys
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.rotation.deploy import run_on_operator_machine
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.roles.kafka.operations_support import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_authority

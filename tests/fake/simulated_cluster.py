@@ -16,12 +16,11 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.operations import once_per_run
-from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.broker_probe import DynamicSetting
+from strongbox.roles.kafka.host.broker_probe import DynamicSetting, ObservedBroker
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.kafka.host.resync_disk_space import ResyncEstimate
 from strongbox.roles.patches import operations as patches
-from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.services.host._resources import Resources
 from strongbox.wiring import get_host_context
 from tests.support.hosts.call_replies import answer, problem

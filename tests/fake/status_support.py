@@ -3,13 +3,13 @@
 import json
 from dataclasses import dataclass, replace
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.inventory.cluster import build_cluster
-from strongbox.roles.kafka.facts import ObservedBroker
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import BrokerMembers, ReportedCluster, ReportedTopic
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
-from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.wiring import get_host_context
 from tests.fake.recorded_certificates import FAKE_KEYS, Recorded
 from tests.support.hosts.call_replies import answer

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.host_calls import NEW_HOST
+from strongbox.engine._call_format import NEW_HOST
 from strongbox.operator_io._change import Change
 from tests.fake.access_support import LIST, NOTHING, OUTDATED, answer, set_replies
 from tests.fake.audit_support import found, page

@@ -54,7 +54,7 @@ RENEW = ANNOUNCE.replace('{"rotate": "ca", "rotate_ca": "cluster,clients"}', "{}
 _ROTATE = """
 from strongbox.roles.tls.rotation import deploy
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 
 stopped = ServiceState(running=False, enabled=True, started_with=dict(), stores="")
 settings = RotateSettings.load({})

@@ -5,7 +5,8 @@ import shutil
 
 import pytest
 
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings, get_key_service_client
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
+from strongbox.roles.tls.key_services.settings import get_key_service_client
 from tests.fake.ca_directory_support import ANNOUNCE, DEPLOY, SITE
 from tests.fake.conftest import ended, forked_run
 from tests.support.key_services import softhsm, vault

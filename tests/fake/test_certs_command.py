@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.plan import revocation_acls

@@ -8,6 +8,7 @@ from pyrage import x25519
 from strongbox.roles.connectors.host.reconcile import ConnectorSummary
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import trust_anchor
+from strongbox.roles.tls.pki.producer_public_keys import signing_key_id
 from tests.fake.conftest import ended
 from tests.fake.connectors_support import CONNECTORS, SHOP, answer, replies
 from tests.fake.connectors_support import workers as workers
@@ -147,7 +148,7 @@ def signer(inventory, pyinfra, workers, tmp_path):
         anchor = trust_anchor.read_anchor(anchor_of(folder))
         assert sorted(anchor.list_writer_keys("shop-db")) == sorted(accepted)
         assert {*anchor.list_writer_key_dates("shop-db")} <= {
-            signing_keys.signing_key_id(key) for key in accepted
+            signing_key_id(key) for key in accepted
         }
         return accepted
 

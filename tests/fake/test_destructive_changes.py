@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from strongbox.engine._approval import compute_token
-from strongbox.engine.host_calls import NEW_HOST
+from strongbox.engine._call_format import NEW_HOST
 from strongbox.operator_io._change import Change
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.connectors_support import workers

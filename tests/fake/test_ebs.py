@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 import pytest
 
-from strongbox.engine.facts import END
+from strongbox.engine._call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.engine.host_calls import NEW_HOST
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
+from strongbox.engine.host.probe_dispatcher import END
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from tests.fake.conftest import Inventory, ended, forked_run
 from tests.support.aws.simulated import REGION, SimulatedAws
 from tests.support.hosts.call_replies import answer

@@ -14,14 +14,14 @@ from typing import Any
 import paramiko
 import pytest
 
-from strongbox.engine.facts import END
+from strongbox.engine._call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.engine.host_calls import NEW_HOST
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.entry_points.host import service_probe
 from strongbox.entry_points.host.private_files import FileScan
 from strongbox.entry_points.host.service_probe import ObservedFolder, ObservedService, Protection
 from strongbox.entry_points.service import NO_JVM_DUMPS
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings

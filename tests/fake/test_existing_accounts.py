@@ -1,6 +1,6 @@
 """A run on hosts that already have a user or group with a service's name."""
 
-from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import END
 from tests.fake.conftest import ended
 
 DEPLOY = """

@@ -6,8 +6,8 @@ import tarfile
 
 import pytest
 
-from strongbox.engine.facts import END
-from strongbox.engine.host_calls import NEW_HOST
+from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.host.probe_dispatcher import END
 from tests.fake.conftest import ended
 
 PASSPHRASE = {"STRONGBOX_CA_PASSPHRASE": "correct horse battery staple"}

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.roles.common.host.os_restrictions import HostRestrictions
 from strongbox.roles.hardening.files import render_hardening_files
 from strongbox.roles.hardening.host.heap_dump_readiness_probe import HeapDumpState

@@ -36,7 +36,7 @@ from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 
 def run_and_record(command, run=local.connector.run_shell_command, **options):
     text = command.get_raw_value()

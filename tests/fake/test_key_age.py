@@ -13,6 +13,7 @@ from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore
+from strongbox.roles.tls.pki.producer_public_keys import read_signing_key_dates
 from strongbox.wiring import get_host_context
 from strongbox.wiring.role_assets import ASSET_SOURCES
 from strongbox.wiring.verification_inputs import build_expected_hosts
@@ -68,7 +69,7 @@ def test_overdue_connector_signing_key_is_rotated_by_the_printed_commands(
     subprocess.run(["sh", "-c", words], check=True)
     deploy(rotate.split()[-1])
     assert age().outcome is CheckOutcome.HOLDS
-    assert [*signing_keys.read_signing_key_dates(issued, "shop-db").values()] == [
+    assert [*read_signing_key_dates(issued, "shop-db").values()] == [
         THEN.date(),
         today_utc(),
     ]

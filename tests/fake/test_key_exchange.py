@@ -1,6 +1,6 @@
 """A run checks all hosts before a listener becomes hybrid-only, and tests new TLS clients."""
 
-from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.services.host.java_switch_probe import JavaState, is_running_but_java_missing
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer

@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.services.host.java_switch_probe import JavaState
 from tests.fake.conftest import ended

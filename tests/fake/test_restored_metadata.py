@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.services.host.metadata_logs import ObservedLog
 from tests.fake.conftest import ended
 from tests.fake.inventory_support import controllers

@@ -24,7 +24,7 @@ from strongbox.roles.tls.rotation.deploy import (
 )
 from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 from tests.fake.rotation_support import Replaced
 from tests.unit.roles.kafka.operations_support import Run
 

@@ -7,9 +7,9 @@ from base64 import urlsafe_b64encode
 
 import pytest
 
-from strongbox.engine.facts import END
+from strongbox.engine._call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.engine.host_calls import NEW_HOST
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.inventory.service_catalog import UNITS
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from tests.fake.batches_support import PATCH

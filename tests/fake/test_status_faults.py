@@ -16,7 +16,7 @@ from strongbox.cli import status_notes
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
 from strongbox.protocol.kafka_api import ObservedQuorum
-from strongbox.roles.controller.facts import ObservedController
+from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.custody.recovery_drill_log import record_drill_date
 from strongbox.roles.hardening.files import NEEDRESTART
 from strongbox.roles.tls.host.certificate_uses import CertificateUse

@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.services.host.java_switch_probe import JavaState
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer, problem

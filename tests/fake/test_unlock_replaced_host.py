@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedVolumes
 from strongbox.roles.volumes.names import luks_uuid
 from tests.fake.conftest import ended

@@ -13,7 +13,7 @@ CREATE_CAS = """\
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.tls.rotation import deploy
-from strongbox.wiring import build_rotation_hosts
+from strongbox.wiring.host_context import build_rotation_hosts
 from dataclasses import replace
 from pyinfra import state
 connect_and_lock_hosts()

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 from pyrage.x25519 import Identity
 
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
+from strongbox.engine.host.probe_dispatcher import END
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.hardening.host.heap_dump_readiness_probe import HeapDumpState
-from strongbox.roles.migration.plan import ZookeeperMigrationState
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.luks2_header import HeaderCopy, LuksHeader
 from strongbox.roles.volumes.names import luks_uuid
+from strongbox.services.host.zookeeper_migration_state import ZookeeperMigrationState
 from tests.fake import access_support, connectors_support
 from tests.fake.conftest import PROJECT
 from tests.fake.recorded_certificates import Recorded

@@ -15,7 +15,8 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3
 from lab.software import make_redactors
-from strongbox.roles.redaction.rules import MASK, extract_example_secrets, load_redaction_rules
+from strongbox.operator_io.secret_definition import MASK
+from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import until

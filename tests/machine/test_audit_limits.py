@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.protocol import kafka_api
-from strongbox.protocol.codec import encode_value
+from strongbox.protocol.codec import ProtocolError, encode_value
 from strongbox.protocol.connection import open_transport
 from strongbox.roles.audit.host import search
 from strongbox.roles.kafka import supported_releases
@@ -165,7 +165,7 @@ def fail_to_log_in(port, log):
     until(lambda: "Tokens are accepted" in log.read_text(), "the provider's keys")
     set_level("root")
     for _ in range(3):
-        with pytest.raises(kafka_api.ProtocolError), logged_in(port, "shop", "wrong"):
+        with pytest.raises(ProtocolError), logged_in(port, "shop", "wrong"):
             pass
     for acknowledges in (False,) * 5 + (True,) * 2:
         with open_transport("127.0.0.1", port, None, HANGS_S) as send:
@@ -173,7 +173,7 @@ def fail_to_log_in(port, log):
             answer = kafka_api.AUTHENTICATE(send, "n,,\1auth=Bearer e30.e30.e30\1\1")
             assert b"invalid_token" in answer["login"]
             if acknowledges:
-                with pytest.raises(kafka_api.ProtocolError):
+                with pytest.raises(ProtocolError):
                     kafka_api.AUTHENTICATE(send, "\1")
     return set_level
 
@@ -285,7 +285,7 @@ def log_in_from(address, port, user):
             size = int.from_bytes(connection.recv(4, socket.MSG_WAITALL))
             return connection.recv(size, socket.MSG_WAITALL)
 
-        with suppress(OSError, kafka_api.ProtocolError):
+        with suppress(OSError, ProtocolError):
             kafka_api.HANDSHAKE(send, "PLAIN")
             kafka_api.AUTHENTICATE(send, f"\0{user}\0{user}")
             send(kafka_api.metadata_request(["any"]))

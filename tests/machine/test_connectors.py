@@ -12,7 +12,8 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, To
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_offset
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import host_call
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.connector_config import WorkerContext

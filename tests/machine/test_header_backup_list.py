@@ -38,7 +38,7 @@ _UPDATE_HEADERS = """\
 from pyinfra import host, state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.volumes.keys import snapshot_restore
-from strongbox.wiring import volumes_by_host
+from strongbox.wiring.host_context import volumes_by_host
 
 connect_and_lock_hosts()
 snapshot_restore.ensure_volumes_mounted = lambda **_: None  # it needs a device mapper

@@ -40,7 +40,7 @@ from strongbox_messages.custody.protocol import DisabledError
 from strongbox_messages.scan import Scan
 
 from strongbox.cli import messages_disable_key, messages_key_usage
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from tests.machine.conftest import Broker
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long

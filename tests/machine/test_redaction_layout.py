@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, unpack
+from strongbox.operator_io.secret_definition import MASK
 from strongbox.roles.redaction.redactor_sources import Redactor
-from strongbox.roles.redaction.rules import MASK, load_redaction_rules
+from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.services.log4j_redaction import RedactedLogConfig
 from tests.support.execution.speed import JAVA

@@ -22,8 +22,9 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from lab.state import PROJECT
 from strongbox.protocol import kafka_api
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
-from strongbox.protocol.kafka_api import ProtocolError, Transport
+from strongbox.protocol.kafka_api import Transport
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from tests.machine.access_support import NAME, Ours, ours
 from tests.machine.tokens_support import (

@@ -12,12 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from strongbox.protocol.any_server_query import ServerConnection
-from strongbox.roles.access.client_usage_log import (
-    UsageRecord,
-    filter_application_usage,
-    parse_usage_log,
-    suggest_acl_entry,
-)
+from strongbox.roles.access.client_usage_log import filter_application_usage, suggest_acl_entry
+from strongbox.roles.access.host.usage_log import UsageRecord, parse_usage_log
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.settings import PrincipalAcls

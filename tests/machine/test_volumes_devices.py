@@ -19,7 +19,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.host import setup_records
 from strongbox.roles.volumes.host.volume_setup import (
     format_luks_volume,
@@ -34,7 +35,6 @@ from strongbox.roles.volumes.plan import (
     SMALLEST,
     VolumeAction,
     VolumeRefusal,
-    VolumeRefusalReason,
     VolumeStepReason,
     make_unfinished_volume_label,
     plan_volume,

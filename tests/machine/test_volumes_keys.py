@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody.age import AgeCustody

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.host import setup_records
 from strongbox.roles.volumes.host.volume_setup import (
     make_filesystem_on_ebs,
@@ -15,7 +16,6 @@ from strongbox.roles.volumes.host.volume_setup import (
 from strongbox.roles.volumes.plan import (
     VolumeAction,
     VolumeRefusal,
-    VolumeRefusalReason,
     VolumeStepReason,
     needs_unlocking,
     plan_volume,

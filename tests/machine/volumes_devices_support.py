@@ -10,8 +10,10 @@ import zlib
 from collections.abc import Callable
 from dataclasses import replace
 
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.custody.protocol import WrappedKey
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.host.block_device import ObservedDisk
 from strongbox.roles.volumes.host.volume_setup import FormatRequest, format_luks_volume
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
@@ -21,7 +23,6 @@ from strongbox.roles.volumes.plan import (
     DesiredVolume,
     VolumeAction,
     VolumeRefusal,
-    VolumeRefusalReason,
     VolumeStepReason,
     make_unfinished_volume_label,
     plan_volume,

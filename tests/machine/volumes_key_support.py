@@ -23,7 +23,7 @@ _COMPLETE = """\
 from pyinfra import host, state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.volumes.keys.deploy import ensure_recovery_keys_and_backups
-from strongbox.wiring import volumes_by_host
+from strongbox.wiring.host_context import volumes_by_host
 
 connect_and_lock_hosts()
 ensure_recovery_keys_and_backups(volumes_by_host(state.strongbox_cluster)[host.name], {})

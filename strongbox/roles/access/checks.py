@@ -12,9 +12,9 @@ from strongbox.compliance.check_types import (
     InspectionError,
     define_check,
 )
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.probe_helpers import read_file_lines
-from strongbox.engine.host_calls import HostCallError
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import revocation_sync

@@ -9,11 +9,11 @@ from typing import Any
 
 from strongbox.protocol.kafka_api import CLIENT_ID, Acl
 from strongbox.roles.access import acl_format
-from strongbox.roles.access.host.usage_log import ANONYMOUS as ANONYMOUS
-from strongbox.roles.access.host.usage_log import UUID_PATTERN
-from strongbox.roles.access.host.usage_log import UsageLog as UsageLog
-from strongbox.roles.access.host.usage_log import UsageRecord as UsageRecord
-from strongbox.roles.access.host.usage_log import parse_usage_log as parse_usage_log
+from strongbox.roles.access.host.usage_log import (
+    UUID_PATTERN,
+    UsageLog,
+    UsageRecord,
+)
 from strongbox.roles.access.settings import PrincipalAcls
 
 LONGEST = 250  # servers truncate longer names

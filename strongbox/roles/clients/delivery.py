@@ -20,7 +20,7 @@ from typing import IO
 
 from strongbox.operator_io import atomic_write, unattended_command
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.mask_secrets import MASK
+from strongbox.operator_io.secret_definition import MASK
 from strongbox.operator_io.secret_source import find_command_problem
 from strongbox.operator_io.shell_syntax import suggest_shell
 from strongbox.roles.clients.client_bundle import LIBRDKAFKA, PASSWORD, ClientCertIssuer

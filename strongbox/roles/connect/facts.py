@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.roles.connect.files import ConnectHost
-from strongbox.roles.connect.host.worker_probes import ObservedWorker as ObservedWorker
 from strongbox.roles.connect.host.worker_probes import (
+    ObservedWorker,
     find_unhealthy_workers,
     is_rejected_by_rest_api,
     probe_worker,

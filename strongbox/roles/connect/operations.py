@@ -10,13 +10,10 @@ from strongbox.engine.file_plan import NodeRefusal
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import require_fact
 from strongbox.roles.connect import restart_safety
-from strongbox.roles.connect.facts import (
-    ObservedWorker,
-    make_other_workers_health_probe,
-    make_worker_probe,
-)
+from strongbox.roles.connect.facts import make_other_workers_health_probe, make_worker_probe
 from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files
 from strongbox.roles.connect.host.readiness_check import wait_until_worker_healthy
+from strongbox.roles.connect.host.worker_probes import ObservedWorker
 from strongbox.services.lifecycle import ServiceLifecycle
 from strongbox.services.systemd_commands import ReadinessCheck
 

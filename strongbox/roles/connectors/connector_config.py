@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from strongbox.roles.connectors import implied_access
-from strongbox.roles.connectors.plugins import PluginArchive as PluginArchive
 from strongbox.roles.connectors.settings import Connector
 
 _CLIENTS = ("producer", "consumer", "admin")

@@ -11,7 +11,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.file_plan import NodeRefusal, majority_size
 from strongbox.engine.operations import Commands, barrier, is_host_in_limit
 from strongbox.roles.controller import restart_safety
-from strongbox.roles.controller.facts import ObservedController
+from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.controller.operations import (
     CONTROLLER,
     Controllers,

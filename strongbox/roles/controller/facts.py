@@ -6,9 +6,10 @@ from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.files import ControllerHost
 from strongbox.roles.controller.host.controller_probes import (
-    ObservedController as ObservedController,
+    ObservedController,
+    probe_controller,
+    probe_quorum,
 )
-from strongbox.roles.controller.host.controller_probes import probe_controller, probe_quorum
 from strongbox.services.broker_controller_common import QuorumAccess
 
 

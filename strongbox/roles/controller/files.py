@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.services.broker_controller_common import (
-    BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
     TLS13,

@@ -18,16 +18,13 @@ from strongbox.operator_io._change import Change
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
 from strongbox.roles.controller import restart_safety
-from strongbox.roles.controller.facts import (
-    ObservedController,
-    make_controller_probe,
-    make_quorum_probe,
-)
+from strongbox.roles.controller.facts import make_controller_probe, make_quorum_probe
 from strongbox.roles.controller.files import (
     ControllerHost,
     expected_start_digests,
     render_controller_files,
 )
+from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, QuorumAccess
 from strongbox.services.dynamic_settings import describe_controller_setting, describe_unread
 from strongbox.services.dynamic_settings_report import report_dynamic_settings

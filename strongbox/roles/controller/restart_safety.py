@@ -8,8 +8,8 @@ from enum import Enum
 
 from strongbox.engine.file_plan import NodeRefusal, majority_size
 from strongbox.protocol.kafka_api import UNREGISTER_MIN_LEVEL, ObservedQuorum
+from strongbox.services.host.service_state import ServiceState
 from strongbox.services.release_lines import list_lines
-from strongbox.services.systemd_commands import ServiceState
 
 
 class QuorumRefusalReason(Enum):

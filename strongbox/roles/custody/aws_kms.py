@@ -30,14 +30,12 @@ from strongbox.roles.custody.key_inventory_entries import (
     InventoryKeyUse,
     make_key_service_key_entry,
 )
-from strongbox.roles.custody.kms_requests import EXPIRED as EXPIRED  # re-exported
 from strongbox.roles.custody.kms_requests import (
     SCHEME,
     KmsCustodyBase,
     format_kms_cli_options,
     translate_kms_error,
 )
-from strongbox.roles.custody.kms_requests import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
 

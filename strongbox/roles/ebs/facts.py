@@ -9,7 +9,7 @@ from pyinfra.api.command import QuoteString, StringCommand
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.engine.facts import quote_shell_words
-from strongbox.roles.ebs.scripts.host.disk_probe import ObservedHostDisks, probe_host_disks
+from strongbox.roles.ebs.host.disk_probe import ObservedHostDisks, probe_host_disks
 from strongbox.roles.ebs.volume_request import VolumeRequest
 
 ROOT = ""

@@ -12,7 +12,8 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.host_calls import HostCall, HostCallError
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import HostCall
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -45,6 +46,7 @@ from strongbox.roles.ebs.facts import (
     make_host_disks_probe,
     record_request_command,
 )
+from strongbox.roles.ebs.host.disk_probe import ObservedHostDisks
 from strongbox.roles.ebs.host_config import EbsHost, render_verified_volumes_file
 from strongbox.roles.ebs.plan import EBS_MODEL, EbsRefusedError, find_nvme_device
 from strongbox.roles.ebs.reencryption_plan import (
@@ -57,7 +59,6 @@ from strongbox.roles.ebs.reencryption_plan import (
     plan_reencryption_steps,
 )
 from strongbox.roles.ebs.reencryption_trial import TRIAL, try_reencryption
-from strongbox.roles.ebs.scripts.host.disk_probe import ObservedHostDisks
 from strongbox.roles.ebs.volume_request import VolumeRequest, repeat_or_begin_request
 from strongbox.system.distros import PackageNeed
 

@@ -22,8 +22,8 @@ from strongbox.roles.ebs.aws_resource_types import (
     VolumeRef,
     nvme_serial,
 )
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk
 from strongbox.roles.ebs.kms_key_policy import is_same_policy
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 
 K = TypeVar("K")

@@ -6,10 +6,15 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeVar
 
-from strongbox.compliance.check_types import PassEvidence, define_check
+from strongbox.compliance.check_types import (
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    define_check,
+)
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol import kafka_api
-from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.zookeeper_api import READ
 from strongbox.roles.evidence.check_definition import require_readable
 from strongbox.roles.evidence.host.host_state import (
@@ -18,12 +23,7 @@ from strongbox.roles.evidence.host.host_state import (
     Unreadable,
     ZnodeQuery,
 )
-from strongbox.roles.evidence.model import (
-    CheckResult,
-    ExpectedBroker,
-    ExpectedHost,
-    InspectionError,
-)
+from strongbox.roles.evidence.model import ExpectedBroker, ExpectedHost
 from strongbox.services import record_size_limit
 from strongbox.services.dynamic_settings import (
     describe_controller_setting,

@@ -19,9 +19,10 @@ import gevent
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compliance.check_types import PassEvidence
+from strongbox.compliance.check_types import Check, CheckResult, InspectionError, PassEvidence
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.run_options import get_run_options
 from strongbox.protocol.polling import poll
 from strongbox.roles.evidence import evaluate
@@ -39,14 +40,7 @@ from strongbox.roles.evidence.host.crash_steps import (
     run_broker_out_of_memory,
     run_checked_script,
 )
-from strongbox.roles.evidence.model import (
-    Check,
-    CheckAnswer,
-    CheckOutcome,
-    CheckResult,
-    ExpectedHost,
-    InspectionError,
-)
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, ExpectedHost
 from strongbox.services.restart_order import TurnCandidate, predict_restart_sequence
 
 T = TypeVar("T")

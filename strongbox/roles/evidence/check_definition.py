@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
+from strongbox.compliance.check_types import CheckResult, InspectionError
 from strongbox.roles.evidence.host.host_state import Unreadable
-from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
+from strongbox.roles.evidence.model import ExpectedHost
 
 T = TypeVar("T")
 #: Evaluates a check from a host's declared state and its observed state.

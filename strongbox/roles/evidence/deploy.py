@@ -15,10 +15,12 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError
 from rich.console import Console
 
+from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import AssetListing
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import get_pin
 from strongbox.engine.operations import (
     is_host_in_limit,
@@ -35,13 +37,7 @@ from strongbox.roles.evidence.facts import (
     prefetch_inspection,
 )
 from strongbox.roles.evidence.key_age import render_rotation_due_metrics
-from strongbox.roles.evidence.model import (
-    CheckAnswer,
-    CheckOutcome,
-    ExpectedHost,
-    HostInspection,
-    InspectionError,
-)
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, ExpectedHost, HostInspection
 from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
 from strongbox.roles.evidence.report_signing import ReportSigning
 from strongbox.roles.evidence.ssh_assets import add_weak_ssh_algorithms

@@ -10,21 +10,18 @@ from functools import partial
 
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compliance.check_types import HostCheck, collect_checks_from_modules
-from strongbox.roles.evidence import broker_checks, file_checks, process_checks, tls_port_checks
-from strongbox.roles.evidence.host.host_state import UnitProperties
-from strongbox.roles.evidence.host.port_scan_types import PortScan, UnreachablePort
-from strongbox.roles.evidence.host.port_scan_types import ScanTarget as ScanTarget
-from strongbox.roles.evidence.model import (
+from strongbox.compliance.check_types import (
     Check,
-    CheckAnswer,
-    CheckOutcome,
     CheckResult,
-    ExpectedHost,
-    HostInspection,
+    HostCheck,
     InspectionError,
     RoleCheck,
+    collect_checks_from_modules,
 )
+from strongbox.roles.evidence import broker_checks, file_checks, process_checks, tls_port_checks
+from strongbox.roles.evidence.host.host_state import UnitProperties
+from strongbox.roles.evidence.host.port_scan_types import PortScan, ScanTarget, UnreachablePort
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, ExpectedHost, HostInspection
 from strongbox.roles.evidence.per_service import evaluate_for_each_service
 from strongbox.roles.evidence.tls_port_checks import ScannedPort
 

@@ -10,9 +10,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
+from strongbox.compliance.check_types import InspectionError
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import get_prefetched, prefetch_calls
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.roles.evidence import broker_checks
 from strongbox.roles.evidence.host.cipher_suites import LocalPort, TlsSupport, enumerate_local_ports
 from strongbox.roles.evidence.host.collect_state import inspect_host
@@ -24,7 +26,7 @@ from strongbox.roles.evidence.host.port_scan_types import (
     ScanTarget,
     UnreachablePort,
 )
-from strongbox.roles.evidence.model import ExpectedHost, InspectionError
+from strongbox.roles.evidence.model import ExpectedHost
 from strongbox.system.archive_spec import SOFTWARE, checksum_list_path
 
 T = TypeVar("T")

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from strongbox.compliance.check_types import PassEvidence, define_check
+from strongbox.compliance.check_types import (
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    define_check,
+)
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.roles.evidence.check_definition import (
     CheckFunction,
@@ -15,7 +20,7 @@ from strongbox.roles.evidence.host.host_state import (
     HostState,
     Unreadable,
 )
-from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
+from strongbox.roles.evidence.model import ExpectedHost
 from strongbox.services.restart_order import ONE_AT_A_TIME
 from strongbox.system.archive_spec import SOFTWARE, checksum_list_path
 

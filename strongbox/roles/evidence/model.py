@@ -9,11 +9,10 @@ from enum import StrEnum
 
 from cryptography import x509
 
-from strongbox.compliance.check_types import Check as Check
-from strongbox.compliance.check_types import CheckResult as CheckResult
-from strongbox.compliance.check_types import InspectionError as InspectionError
-from strongbox.compliance.check_types import PassEvidence as PassEvidence
-from strongbox.compliance.check_types import RoleCheck as RoleCheck
+from strongbox.compliance.check_types import (
+    Check,
+    RoleCheck,
+)
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.compliance.gap_types import Risk

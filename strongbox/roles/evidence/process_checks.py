@@ -6,7 +6,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from strongbox.compliance.check_types import PassEvidence, define_check
+from strongbox.compliance.check_types import (
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    define_check,
+)
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.roles.evidence import open_cves
 from strongbox.roles.evidence.broker_checks import parse_live_broker_config
@@ -16,7 +21,7 @@ from strongbox.roles.evidence.host.host_state import (
     ProcessState,
     UnitProperties,
 )
-from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
+from strongbox.roles.evidence.model import ExpectedHost
 from strongbox.services import cve_advisories
 
 # The key under which a process records, at startup, that it passed the log redaction test.

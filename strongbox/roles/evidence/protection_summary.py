@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+from strongbox.compliance.check_types import Check
 from strongbox.compliance.crypto_assets import KeyAsset, KeyKind, ProtocolAsset
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.evidence.crypto_inventory import CryptoInventory
 from strongbox.roles.evidence.evaluate import evaluate_all_checks
 from strongbox.roles.evidence.model import (
-    Check,
     CheckAnswer,
     CheckOutcome,
     ExpectedHost,

@@ -19,7 +19,7 @@ from rich.text import Text
 
 from strongbox import version
 from strongbox.compliance._acceptance import find_acceptance_problem
-from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
+from strongbox.compliance.check_types import AUDIT_RESET_PREFIX, Check
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.gap_types import GapKind, Risk, RiskGroup, Severity
 from strongbox.engine.templates import CachingEnvironment
@@ -39,7 +39,6 @@ from strongbox.roles.evidence.evaluate import CLEAN, COULD_NOT_TELL, compute_exi
 from strongbox.roles.evidence.host.host_state import Jar, Unreadable
 from strongbox.roles.evidence.key_age import FirstListed
 from strongbox.roles.evidence.model import (
-    Check,
     CheckAnswer,
     CheckOutcome,
     ExpectedHost,

@@ -14,8 +14,7 @@ from typing import Annotated, NamedTuple
 from pydantic import Field, TypeAdapter, ValidationError
 
 from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.evidence.report_signing import SIGNATURE, ReportSigning, SigningError
-from strongbox.roles.evidence.report_signing import SUMS as SUMS
+from strongbox.roles.evidence.report_signing import SIGNATURE, SUMS, ReportSigning, SigningError
 
 CBOM, SBOM = "cbom.json", "sbom.json"
 _FOLDER = "[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{6}Z"

@@ -11,13 +11,18 @@ from typing import NamedTuple
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
-from strongbox.compliance.check_types import collect_checks_from_modules, define_check
+from strongbox.compliance.check_types import (
+    CheckResult,
+    InspectionError,
+    collect_checks_from_modules,
+    define_check,
+)
 from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.tls_hello import HYBRID_GROUPS
 from strongbox.roles.evidence.check_definition import CheckFunction, join_truncated
 from strongbox.roles.evidence.host.port_scan_types import Attempt, PortScan, UnreachablePort
-from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
+from strongbox.roles.evidence.model import ExpectedHost
 
 _CIPHERS = {
     "TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256",

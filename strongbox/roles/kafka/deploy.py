@@ -13,7 +13,7 @@ from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import config_precheck, restart_safety
-from strongbox.roles.kafka.facts import ObservedBroker
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import (
     KAFKA,

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
-from strongbox.roles.kafka.host.broker_probe import ObservedBroker as ObservedBroker
 from strongbox.roles.kafka.host.broker_probe import (
+    ObservedBroker,
     is_running_kafka_3,
     probe_broker,
     read_cluster_join_date,

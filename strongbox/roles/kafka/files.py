@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.roles.clients.application_token_rules import render_listener_token_rules
 from strongbox.roles.kafka import principal_mapping
 from strongbox.roles.kafka.cli_secret_arguments import SECRET_ARGUMENT
@@ -16,7 +17,6 @@ from strongbox.roles.kafka.oidc_settings import MECHANISM
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS
 from strongbox.roles.kafka.settings import ClientListener
 from strongbox.services.broker_controller_common import (
-    BROKER_PRINCIPAL,
     CONTROLLER_PRINCIPAL,
     PROVIDER,
     TLS13,

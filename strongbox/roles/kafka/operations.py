@@ -17,7 +17,8 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine._approval import list_texts_approved_for_host
-from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.operations import (
     Commands,
     _report_changes,
@@ -32,17 +33,13 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ScramCredential, ScramUserKey
 from strongbox.roles.kafka import replica_placement_analysis, restart_safety, scram_user_settings
-from strongbox.roles.kafka.facts import (
-    ClusterReport,
-    ObservedBroker,
-    build_cluster_report,
-    make_broker_probe,
-)
+from strongbox.roles.kafka.facts import ClusterReport, build_cluster_report, make_broker_probe
 from strongbox.roles.kafka.files import (
     expected_start_digests,
     render_broker_files,
     render_server_properties,
 )
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import wait_until_out_of_isrs
 from strongbox.roles.kafka.host.resync_disk_space import estimate_resync
 from strongbox.roles.kafka.host.scram_users import (
@@ -63,7 +60,6 @@ from strongbox.roles.kafka.shell_commands import (
     make_partition_state_call,
     make_readiness_wait,
 )
-from strongbox.roles.kafka.shell_commands import make_in_sync_call as make_in_sync_call
 from strongbox.services.broker_confirmation import confirm_on_brokers_of_run
 from strongbox.services.dynamic_settings import (
     describe_override,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from strongbox.operator_io.text import abbreviate
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 
 _SHOWN = 10
 NO_REDUNDANCY = (

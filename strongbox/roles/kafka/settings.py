@@ -32,6 +32,7 @@ from strongbox.engine.settings import (
     raise_problems,
 )
 from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.kafka.declared_classes import find_missing_classes
 from strongbox.roles.kafka.oidc_settings import Domains, OidcProvider
@@ -40,7 +41,7 @@ from strongbox.roles.kafka.rack_settings import report_brokers_without_rack, val
 from strongbox.roles.kafka.scram_user_settings import ScramUser, check_principal_names
 from strongbox.roles.kafka.supported_releases import find_release_by_file_name
 from strongbox.services import jvm_option_validation, kafka_config_validation
-from strongbox.services.broker_controller_common import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
+from strongbox.services.broker_controller_common import ADMIN_PRINCIPAL
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
 from strongbox.services.java_service import KafkaNodeSettings
 from strongbox.services.kafka_config_validation import NO_NEW_PROPERTIES, NewProperties

@@ -20,6 +20,11 @@ from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.custody.vault.client import VaultClient
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.tls.pki.producer_public_keys import (
+    key_dates_file_path,
+    read_signing_key_dates,
+    signing_key_id,
+)
 
 
 def list_message_keys(
@@ -103,7 +108,7 @@ def list_writer_signing_keys(
     :param connectors: connector -> the directory of its secrets on the workers.
     """
     for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
-        dates = signing_keys.read_signing_key_dates(folder, writer)
+        dates = read_signing_key_dates(folder, writer)
         command = commands.get(writer, f"strongbox clients issue -i INVENTORY {writer}")
         location = "client bundle"
         rotation = f"delete {SIGNING_KEY} from the bundle, if it is here, then run `{command}`"
@@ -115,7 +120,7 @@ def list_writer_signing_keys(
                 "until they have new settings: see `strongbox help key-inventory`"
             )
         for index, public in enumerate(signing_keys.list_accepted_public_keys(folder, writer)):
-            key_id = signing_keys.signing_key_id(public)
+            key_id = signing_key_id(public)
             yield KeyAsset(
                 id=key_id,
                 name=f"{'former ' if index else ''}signing key of {writer}",
@@ -127,6 +132,6 @@ def list_writer_signing_keys(
                 protection="file permissions" if writer in connectors else "the application",
                 kind=None if index else KeyKind.SIGNING,
                 created=dates.get(key_id),
-                date_file=str(signing_keys.key_dates_file_path(folder, writer)),
+                date_file=str(key_dates_file_path(folder, writer)),
                 rotation=rotation,
             )

@@ -17,7 +17,8 @@ from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages._streams_framing import list_possible_join_names, unwrap_messages
-from strongbox.roles.messages.facts import NULL, make_sample_probe
+from strongbox.roles.messages.facts import make_sample_probe
+from strongbox.roles.messages.host.record_sampler import NULL
 from strongbox.roles.messages.settings import MessagesSettings
 
 SAMPLES = 10

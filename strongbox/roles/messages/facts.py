@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.protocol.any_server_query import ServerConnection
-from strongbox.roles.messages.host.record_sampler import NULL as NULL
 from strongbox.roles.messages.host.record_sampler import RecordSample, sample_records
 
 SAMPLE_LIMIT_S = 1800  # each record takes a JVM's start, and up to a minute

@@ -27,14 +27,12 @@ from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki.producer_public_keys import (
     SigningKeyError,
     encode_writer_public_key,
+    key_dates_file_path,
     load_writer_public_keys,
+    read_signing_key_dates,
+    signing_key_id,
     writer_public_keys_path,
 )
-from strongbox.roles.tls.pki.producer_public_keys import key_dates_file_path as key_dates_file_path
-from strongbox.roles.tls.pki.producer_public_keys import (
-    read_signing_key_dates as read_signing_key_dates,
-)
-from strongbox.roles.tls.pki.producer_public_keys import signing_key_id as signing_key_id
 
 _Keys = Sequence[ec.EllipticCurvePublicKey]
 

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from strongbox.engine.host_calls import HostCallError, host_call
-from strongbox.roles.migration.plan import ZookeeperMigrationState
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import host_call
 from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, ZookeeperAccess
-from strongbox.services.host.zookeeper_migration_state import probe_migration_state
+from strongbox.services.host.zookeeper_migration_state import (
+    ZookeeperMigrationState,
+    probe_migration_state,
+)
 
 
 def fetch_migration_state(of: Any, ensemble: ZookeeperAccess) -> ZookeeperMigrationState | str:

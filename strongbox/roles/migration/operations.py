@@ -14,13 +14,12 @@ from strongbox.engine.operations import Commands, host_error, report_change, req
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.protocol.polling import poll
 from strongbox.roles.migration.facts import fetch_migration_state
-from strongbox.roles.migration.plan import (
-    MigrationStatus,
-    ZookeeperMigrationState,
-    explain_incomplete_phase,
-)
+from strongbox.roles.migration.plan import MigrationStatus, explain_incomplete_phase
 from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, ZookeeperAccess
-from strongbox.services.host.zookeeper_migration_state import delete_migration_state
+from strongbox.services.host.zookeeper_migration_state import (
+    ZookeeperMigrationState,
+    delete_migration_state,
+)
 from strongbox.services.lifecycle import wait_until_migration_phase_done
 
 

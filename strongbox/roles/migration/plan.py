@@ -6,9 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from strongbox.engine import file_plan
-from strongbox.services.host.zookeeper_migration_state import (
-    ZookeeperMigrationState as ZookeeperMigrationState,
-)
+from strongbox.services.host.zookeeper_migration_state import ZookeeperMigrationState
 
 
 class MigrationPhase(file_plan.ProcedurePhase):

@@ -8,6 +8,7 @@ from typing import Any
 
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     ALTER_CONFIGS,
     ALTER_REASSIGNMENTS,
@@ -25,7 +26,6 @@ from strongbox.protocol.kafka_api import (
     ClusterMetadata,
     ConfigEntry,
     LogDir,
-    ProtocolError,
     Transport,
     alter_configs_request,
     describe_configs_request,

@@ -12,8 +12,9 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine._long_run import reconnect_if_lost
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -24,7 +25,7 @@ from strongbox.engine.operations import (
 from strongbox.engine.run_options import SessionError
 from strongbox.operator_io._change import Change
 from strongbox.protocol.any_server_query import ServerConnection
-from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.protocol.codec import ProtocolError
 from strongbox.roles.moves import admin_client, executor, reassignment_assessment
 from strongbox.roles.moves.admin_client import BrokerRelay, RelayHost
 from strongbox.roles.moves.host.kafka_request_relay import relay_requests

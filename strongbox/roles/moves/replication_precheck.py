@@ -9,10 +9,10 @@ from functools import partial
 import gevent
 
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     CREATE_TOPICS_5,
     DELETE_TOPICS_4,
-    ProtocolError,
     Transport,
     metadata_request,
     parse_metadata,

@@ -11,7 +11,8 @@ from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.patches import pending_update_age
-from strongbox.roles.patches.facts import PendingUpdates, make_updates_probe
+from strongbox.roles.patches.facts import make_updates_probe
+from strongbox.roles.patches.host.pending_updates import PendingUpdates
 
 _RESTART, _BOOT = "the restart of ", "the boot into kernel "
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
-from strongbox.roles.patches.host.pending_updates import PendingUpdates as PendingUpdates
-from strongbox.roles.patches.host.pending_updates import find_pending_updates
+from strongbox.roles.patches.host.pending_updates import PendingUpdates, find_pending_updates
 
 UPDATES_LIMIT_S = 1800
 

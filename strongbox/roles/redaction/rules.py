@@ -18,8 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 
 from strongbox.operator_io.kafka_error_codes import KAFKA_ERROR, KAFKA_ERROR_CODES
-from strongbox.operator_io.secret_definition import MASK as MASK
-from strongbox.operator_io.secret_definition import SECRET_WORD
+from strongbox.operator_io.secret_definition import MASK, SECRET_WORD
 from strongbox.operator_io.text import decode_text
 from strongbox.system.possessive_regex import compile_possessive_pattern
 

@@ -16,8 +16,8 @@ from strongbox.compliance.crypto_assets import Algorithm, Asset, CertificateAsse
 from strongbox.roles.tls import keystore_diff
 from strongbox.roles.tls.expiry_report import RENEW
 from strongbox.roles.tls.facts import ObservedHostStores
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.ca_key_reference import KEY_SERVICE_LABELS
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import get_common_name

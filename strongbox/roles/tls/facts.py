@@ -17,6 +17,7 @@ from cryptography import x509
 from pyinfra import inventory
 from typing_extensions import override
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import (
     HostQuery,
     make_call_query,
@@ -24,7 +25,7 @@ from strongbox.engine.fact_cache import (
     query_fresh_before_change,
 )
 from strongbox.engine.file_plan import PathState
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.operations import require_fact
 from strongbox.engine.probes import Probe
 from strongbox.engine.tls_port_spec import Listener

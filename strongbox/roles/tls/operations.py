@@ -9,9 +9,9 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedFile, PathKind
-from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Command,

@@ -21,7 +21,8 @@ from strongbox.engine.settings import (
 )
 from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody.vault.connection import VaultConnection
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings, reject_shared_credentials
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
+from strongbox.roles.tls.key_services.settings import reject_shared_credentials
 from strongbox.roles.tls.pki.ca_passphrase import DEFAULT_VARIABLE
 from strongbox.roles.tls.pki.certificate_profiles import COMMON_NAME_LIMIT, CaName
 from strongbox.roles.tls.pki.keystores import StoreType

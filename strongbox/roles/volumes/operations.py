@@ -15,13 +15,10 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import (
-    HostQuery,
-    get_cached_or_query,
-    query_fresh_before_change,
-)
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_fresh_before_change
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import (
     Commands,
     _predict_path,
@@ -38,6 +35,7 @@ from strongbox.engine.run_options import is_urgent_run
 from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes import files, growth, plan
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes._step_commands import build_step_commands, unwrap_machine_key
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
@@ -277,9 +275,7 @@ def _list_shared_links(volumes: VolumesHost, observed: ObservedVolumes) -> list[
         disk = observed.get_disk(volume.name)
         if disk.rivals:
             detail = f"now {disk.kernel}, also {', '.join(disk.rivals)}"
-            warnings.append(
-                str(VolumeRefusal(plan.VolumeRefusalReason.SHARED_LINK, volume, detail))
-            )
+            warnings.append(str(VolumeRefusal(VolumeRefusalReason.SHARED_LINK, volume, detail)))
     return warnings
 
 

@@ -37,9 +37,10 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from strongbox.operator_io._problem import Problem
-from strongbox.roles.volumes._refusal_reasons import IF_REPLICATED
-from strongbox.roles.volumes._refusal_reasons import SUBSTITUTION_PAGE as SUBSTITUTION_PAGE
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason as VolumeRefusalReason
+from strongbox.roles.volumes._refusal_reasons import (
+    IF_REPLICATED,
+    VolumeRefusalReason,
+)
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.roles.zookeeper.files import ZookeeperHost
-from strongbox.roles.zookeeper.host.server_probe import EnsemblePeer as EnsemblePeer
-from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper as ObservedZookeeper
-from strongbox.roles.zookeeper.host.server_probe import probe_zookeeper
+from strongbox.roles.zookeeper.host.server_probe import (
+    ObservedZookeeper,
+    probe_zookeeper,
+)
 
 
 def make_zookeeper_probe(node: ZookeeperHost) -> HostQuery[ObservedZookeeper]:

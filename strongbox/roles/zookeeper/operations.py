@@ -6,13 +6,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from strongbox.roles.zookeeper import restart_safety
-from strongbox.roles.zookeeper.facts import ObservedZookeeper, make_zookeeper_probe
+from strongbox.roles.zookeeper.facts import make_zookeeper_probe
 from strongbox.roles.zookeeper.files import (
     ZookeeperHost,
     expected_start_digests,
     readiness_check_command,
     render_zookeeper_files,
 )
+from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.services.lifecycle import ServiceLifecycle
 
 Ensemble = Mapping[str, ZookeeperHost]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.roles.zookeeper.restart_safety import ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 

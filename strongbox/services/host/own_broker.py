@@ -14,10 +14,10 @@ from enum import Enum
 
 from strongbox.engine.host.probe_helpers import is_port_listening
 from strongbox.protocol.any_server_query import ServerConnection, query_any_server
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     DESCRIBE_QUOTAS,
     LIST_REASSIGNMENTS,
-    ProtocolError,
     Transport,
     metadata_request,
     parse_metadata,

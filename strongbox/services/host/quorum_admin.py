@@ -14,10 +14,10 @@ from strongbox.engine.host.probe_helpers import CallError, is_port_listening
 from strongbox.protocol.any_server_query import (
     Answer,
     ServerConnection,
-    Transport,
     fetch_quorum,
     query_any_server,
 )
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     ADD_VOTER,
     ALTER_CONFIGS,
@@ -31,7 +31,7 @@ from strongbox.protocol.kafka_api import (
     UNREGISTER_MIN_LEVEL,
     UPDATE_FEATURES,
     ObservedQuorum,
-    ProtocolError,
+    Transport,
     alter_configs_request,
     fetch_api_versions,
     fetch_configs,

@@ -11,12 +11,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongbox.engine.host.probe_helpers import CallError
-from strongbox.protocol.any_server_query import (
-    Answer,
-    ServerConnection,
-    Transport,
-    query_any_server,
-)
+from strongbox.protocol.any_server_query import Answer, ServerConnection, query_any_server
+from strongbox.protocol.kafka_api import Transport
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,

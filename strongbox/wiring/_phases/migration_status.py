@@ -21,9 +21,10 @@ from strongbox.roles.migration.plan import (
     cluster_migration_phase,
     needs_zookeeper,
 )
+from strongbox.services.host.service_state import ServiceState
+from strongbox.services.host.zookeeper_migration_state import ZookeeperMigrationState
 from strongbox.services.java_service import JavaServiceHost
 from strongbox.services.lifecycle import ServiceLifecycle
-from strongbox.services.systemd_commands import ServiceState
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring._phases.irreversible_steps import (
     require_agreement_or_confirmation,
@@ -193,7 +194,7 @@ def select_reporting_brokers(cluster: Cluster, are_ready: bool) -> list[str]:
     return [*cluster.brokers][: 2 if are_ready else 1]
 
 
-def fetch_zookeeper_state(cluster: Cluster, names: Sequence[str]) -> plan.ZookeeperMigrationState:
+def fetch_zookeeper_state(cluster: Cluster, names: Sequence[str]) -> ZookeeperMigrationState:
     """Read ZooKeeper through each of these brokers' hosts. Whatever holds up a step counts if any
     of them reports it.
     """

@@ -13,11 +13,11 @@ from typing import Any
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     ConfigEntry,
-    ProtocolError,
     Transport,
     fetch_topic_configs,
     metadata_request,
@@ -25,13 +25,12 @@ from strongbox.protocol.kafka_api import (
 )
 from strongbox.roles.access.acl_format import format_acls
 from strongbox.roles.access.client_usage_log import (
-    ANONYMOUS,
-    UsageLog,
     filter_application_usage,
     find_missing_acls,
     format_utc_minute,
     merge_usage_logs,
 )
+from strongbox.roles.access.host.usage_log import ANONYMOUS, UsageLog
 from strongbox.roles.access.operations import fetch_usage_log, query_access_listing
 from strongbox.roles.access.plan import ObservedAccess
 from strongbox.roles.access.plan import undeclared_acls as plan_undeclared_acls

@@ -14,8 +14,8 @@ from typing import Any
 from pyinfra import inventory, logger, state
 from pyinfra.api.state import BaseStateCallback
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.run_session import hosts_changed_by_operation

@@ -16,7 +16,6 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from strongbox.compliance._acceptance import REASON_PLACEHOLDER as REASON_PLACEHOLDER
 from strongbox.compliance._acceptance import find_acceptance_problem
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING, is_in_future, today_utc

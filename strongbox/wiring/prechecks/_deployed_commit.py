@@ -20,9 +20,10 @@ from gevent.pool import Pool
 from pyinfra import logger, state
 from pyinfra.api.state import BaseStateCallback
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import is_host_lock_lost, make_properties_probe, once_per_run
 from strongbox.engine.run_options import get_run_options

@@ -7,16 +7,16 @@ from contextlib import suppress
 
 from pyinfra import host, inventory, logger
 
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access.client_usage_log import (
     MERGED_ADDRESS,
-    UsageRecord,
     filter_application_usage,
     format_utc_minute,
 )
+from strongbox.roles.access.host.usage_log import UsageRecord
 from strongbox.roles.access.operations import fetch_usage_log
 from strongbox.roles.kafka import kafka_4_client_compat
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe

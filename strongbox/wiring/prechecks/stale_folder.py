@@ -23,13 +23,13 @@ from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import (
     HostQuery,
     add_to_next_prefetch,
     get_cached_or_query,
     register_prefetch_queries,
 )
-from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.run_options import get_run_options, is_folder_outdated, mark_folder_outdated
 from strongbox.inventory.cluster import Cluster

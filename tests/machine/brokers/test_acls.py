@@ -34,9 +34,11 @@ from confluent_kafka.admin import (
 
 from lab.load import read_properties
 from lab.state import PROJECT
-from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.operator_io._change import Change
 from strongbox.protocol import kafka_api
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.access.host.reconcile import compare_access, list_access
 from strongbox.roles.access.operations import make_access_change_call
@@ -320,7 +322,7 @@ def test_only_a_broker_certificate_authenticates_as_a_broker(
         ) as talk:
             kafka_api.parse_acls_response(talk(kafka_api.describe_acls_request()))
         passes = True
-    except (OSError, kafka_api.ProtocolError):
+    except (OSError, ProtocolError):
         passes = False
     assert passes == (kind == "broker_internal")
 

@@ -14,8 +14,8 @@ import pytest
 from lab import network
 from lab.state import GATEWAY
 from strongbox.protocol import kafka_api
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
-from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
 from tests.support.execution.speed import HANGS_S, until

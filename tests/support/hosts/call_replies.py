@@ -7,8 +7,7 @@ from types import SimpleNamespace
 
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
-from strongbox.engine.facts import END
-from strongbox.engine.host.probe_dispatcher import to_json_value
+from strongbox.engine.host.probe_dispatcher import END, to_json_value
 from strongbox.roles.evidence.host.collect_state import HostState, Unreadable
 
 

@@ -10,13 +10,8 @@ from click.testing import CliRunner
 from strongbox.cli import adopt_query, main
 from strongbox.cli.adopt_compatibility import ExistingBroker
 from strongbox.cli.adopt_query import BrokerQueryError, ExistingCluster, inspect_existing_cluster
-from strongbox.protocol.kafka_api import (
-    OF_TOPIC,
-    ClusterMetadata,
-    ConfigEntry,
-    PartitionState,
-    ProtocolError,
-)
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import OF_TOPIC, ClusterMetadata, ConfigEntry, PartitionState
 from tests.unit.protocol.kafka_api_support import min_isr_answer
 
 OF_BROKERS, BY_DEFAULT = 4, 5

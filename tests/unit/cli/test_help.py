@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import command_reference, main, manual, reference_pages
+from strongbox.cli import command_reference, main, manual
 from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
+from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from tests.unit.cli.help_support import parse, run
 from tests.unit.engine.settings_support import cluster
@@ -85,9 +86,7 @@ def test_no_summary_is_cut_off_in_80_columns_and_each_option_is_explained(contex
 
 def test_help_and_descriptions_use_no_former_name():
     former = "|".join([*RENAMED_SETTINGS, "--left", r"--controller\b", "volumes_rotate=volume"])
-    meanings = (
-        item.meaning for row in reference_pages.list_setting_rows() for item in row.flatten()
-    )
+    meanings = (item.meaning for row in list_setting_rows() for item in row.flatten())
     assert not re.findall(former, " ".join([*(item.search_text for item in ENTRIES), *meanings]))
 
 
@@ -391,7 +390,7 @@ def test_an_abbreviation_is_not_found_within_words():
 
 
 def test_settings_list_shows_types_and_defaults_in_inventory_syntax():
-    rows = {item.key: item for row in reference_pages.list_setting_rows() for item in row.flatten()}
+    rows = {item.key: item for row in list_setting_rows() for item in row.flatten()}
     for key, kind, default in (
         ("tls_key_type", '`"ec-p256"` or `"rsa-3072"`', '`"ec-p256"`'),
         ("tls_renew_fraction", "number", "`1/3`"),

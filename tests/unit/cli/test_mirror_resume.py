@@ -6,7 +6,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException
 
 from strongbox.cli import mirror_progress
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.cli.mirror_progress import ClusterClient, TopicResult
 
 

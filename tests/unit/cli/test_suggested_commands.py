@@ -14,7 +14,8 @@ from click.testing import CliRunner
 import strongbox
 from strongbox.cli import main
 from strongbox.cli.cluster_folder import ClusterFolder
-from strongbox.cli.common import CliError, inventory_option, json_option
+from strongbox.cli.command_group import CliError
+from strongbox.cli.common import inventory_option, json_option
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.operator_io.errors import OperatorError

@@ -8,6 +8,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, reference_pages
 from strongbox.cli.manual import PAGE_ALIASES
+from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.inventory.cluster import ROLES
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -48,10 +49,10 @@ def test_pages_that_the_code_names_exist():
 
 
 def test_every_setting_has_a_description():
-    for row in reference_pages.list_setting_rows():
+    for row in list_setting_rows():
         for item in row.flatten():
             assert len(item.meaning) > 10, item.key
-    assert {row.key for row in reference_pages.list_setting_rows()} == {
+    assert {row.key for row in list_setting_rows()} == {
         key for role in ROLES for key in role.field_names_by_key()
     }
 

@@ -6,7 +6,8 @@ from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
 from strongbox.engine.fact_cache import HostQuery
-from strongbox.engine.facts import END, lines_before_sentinel
+from strongbox.engine.facts import lines_before_sentinel
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.host.shell_command import ShellResult
 from tests.support.hosts.call_replies import answer
 from tests.unit.roles.kafka.operations_support import NAMES, Run

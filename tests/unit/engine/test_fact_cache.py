@@ -14,7 +14,7 @@ from strongbox.engine.fact_cache import (
     query_fresh_before_change,
     register_prefetch_queries,
 )
-from strongbox.engine.facts import END
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.operations import read_cached_or_recheck
 from tests.unit.engine.fact_cache_support import (
     ONE,

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.facts import END, lines_before_sentinel
+from strongbox.engine.facts import lines_before_sentinel
 from strongbox.engine.file_plan import (
     ManagedDirectory,
     ManagedFile,
@@ -18,6 +18,7 @@ from strongbox.engine.file_plan import (
     plan_path_changes,
 )
 from strongbox.engine.host.path_probes import probe_paths
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.operations import create_directory_command, write_file_command
 
 FILE = ManagedFile("/etc/x/a", b"content", "root", "kafka", "640")

@@ -14,6 +14,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
 import strongbox
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.fact_cache import (
     add_to_next_prefetch,
@@ -29,7 +30,7 @@ from strongbox.engine.fact_cache import (
 from strongbox.engine.host.probe_helpers import is_port_listening
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host.text_file_probes import probe_properties_file
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.probes import ProbeFact
 from strongbox.roles.hardening.host.kernel_probe import (
     KernelState,

@@ -20,9 +20,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
+from strongbox.engine._call_format import CallPayload, HostCallError
 from strongbox.engine.call_codec import MAX_REPLY_BYTES
-from strongbox.engine.facts import END
-from strongbox.engine.host_calls import CallPayload, HostCall, HostCallError
+from strongbox.engine.host.probe_dispatcher import END
+from strongbox.engine.host_calls import HostCall
 from tests.support.execution.preloaded import run_preloaded
 from tests.support.execution.thorough import examples
 

@@ -6,7 +6,8 @@ import subprocess
 import pytest
 from pyinfra.api.exceptions import FactProcessError
 
-from strongbox.engine.facts import END, ExistingAccounts, MissingPrerequisites, UnavailablePackages
+from strongbox.engine.facts import ExistingAccounts, MissingPrerequisites, UnavailablePackages
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.service_accounts import (
     create_account_command,
     explain_refusals,

@@ -9,8 +9,9 @@ import gevent
 import pytest
 
 from strongbox.engine import run_session, ssh_channel, ssh_frame, sudo
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.run_options import SessionError
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from tests.support.execution.daemon import Daemon

@@ -8,8 +8,9 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host.probe_helpers import CallError
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.entry_points.host import private_files, service_probe
 from strongbox.entry_points.host.private_files import make_files_private, probe_private_files
 from tests.support.hosts.call_replies import call_locally

@@ -4,7 +4,8 @@ from hypothesis import strategies as st
 
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host.text_file_probes import read_files_masking_secrets
-from strongbox.operator_io.mask_secrets import MASK, mask_config_secrets
+from strongbox.operator_io.mask_secrets import mask_config_secrets
+from strongbox.operator_io.secret_definition import MASK
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.roles.zookeeper import files as zookeeper_files

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.cli.new_dialog import Dialog
 from strongbox.operator_io.errors import OperatorError
 from strongbox.project.host_survey import HostSurvey, parse_survey

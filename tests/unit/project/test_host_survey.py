@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.project.declaration import NewHost
 from strongbox.project.host_survey import parse_survey

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.protocol import kafka_api, zookeeper_api
-from strongbox.protocol.codec import ResponseReader, encode_value, parse_schema
+from strongbox.protocol.codec import ProtocolError, ResponseReader, encode_value, parse_schema
 from strongbox.protocol.kafka_api import (
     Acl,
     ClusterMetadata,
@@ -13,7 +13,6 @@ from strongbox.protocol.kafka_api import (
     KafkaApi,
     ObservedQuorum,
     PartitionState,
-    ProtocolError,
     QuorumReplica,
 )
 from strongbox.protocol.zookeeper_api import ZnodeAclEntry
@@ -297,7 +296,7 @@ def test_a_topic_is_omitted_only_for_the_skipped_errors():
         return [*kafka_api.fetch_topic_configs(lambda _: answer, "abc", **options)]
 
     assert fetch(skipped_errors=None) == fetch(skipped_errors=(3, 29)) == ["a"]
-    with pytest.raises(kafka_api.ProtocolError, match="TOPIC_AUTHORIZATION_FAILED"):
+    with pytest.raises(ProtocolError, match="TOPIC_AUTHORIZATION_FAILED"):
         fetch()
-    with pytest.raises(kafka_api.ProtocolError, match="UNKNOWN_TOPIC"):
+    with pytest.raises(ProtocolError, match="UNKNOWN_TOPIC"):
         fetch(skipped_errors=(29,))

@@ -9,7 +9,8 @@ from click.testing import CliRunner
 from strongbox import cli
 from strongbox.protocol import kafka_api
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
-from strongbox.roles.access.client_usage_log import UsageRecord, filter_application_usage
+from strongbox.roles.access.client_usage_log import filter_application_usage
+from strongbox.roles.access.host.usage_log import UsageRecord
 
 
 @pytest.fixture(autouse=True)

@@ -15,7 +15,7 @@ from strongbox.services.host.config_check import find_memory_shortage
 from strongbox.services.jvm_option_validation import parse_heap_mib, quote_for_systemd
 from strongbox.services.start_trial import build_start_trial
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring import archive_problems
+from strongbox.wiring.shared_role_inputs import archive_problems
 from tests.unit.roles.connectors.settings_support import SHOP, declared, load
 from tests.unit.services.service_files_support import SERVICES
 from tests.unit.wiring.clusters_support import declare_cluster

@@ -6,8 +6,10 @@ from functools import partial
 
 import pytest
 
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import host_call
 from strongbox.protocol import kafka_api
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import QuorumReplica
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.broker_controller_common import QuorumAccess
@@ -187,7 +189,7 @@ def test_adoption_enables_dynamic_voters_and_removes_the_old_controllers():
             act(ask)
 
     for of in ([9, 1001], [9]):  # the active controller is removed last
-        with pytest.raises(kafka_api.ProtocolError):
+        with pytest.raises(ProtocolError):
             step(partial(quorum_admin.remove_next_voter, of))
     assert asked == [
         kafka_api.REMOVE_VOTER.encode_request(None, it.id, it.directory) for it in (ours, leader)
@@ -214,7 +216,7 @@ def test_nodes_still_registered_with_an_older_release_are_named_in_the_upgrade_e
     answer = bytes(9) + struct.pack(">hB", 95, len(message) + 1) + message.encode() + b"\0"
     static = kafka_api.ObservedQuorum(9, [QuorumReplica(9, "00" * 16, 5000)], [])
     monkeypatch.setattr(quorum_admin, "fetch_quorum", lambda _: static)
-    with pytest.raises(kafka_api.ProtocolError, match=why):
+    with pytest.raises(ProtocolError, match=why):
         quorum_admin.upgrade_kraft_version(lambda _: answer, only_tries=True)
 
 

@@ -5,8 +5,7 @@ from dataclasses import replace
 import pytest
 
 from strongbox.roles.kafka.deploy import describe_lowered_record_limit
-from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.broker_probe import parse_record_limit
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker, parse_record_limit
 from strongbox.services.kafka_config_validation import find_config_problem
 from strongbox.services.record_size_limit import KAFKA_3_OPTION, PROPERTY, choose_default_limit
 from strongbox.wiring import get_host_context

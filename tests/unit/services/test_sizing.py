@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from strongbox.roles.kafka.deploy import _describe_undersized_defaults
-from strongbox.roles.kafka.facts import ObservedBroker
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.services import _sizing
 from strongbox.services.host._resources import RESOURCES_SCRIPT, Resources, parse_resources
 from strongbox.services.record_size_limit import choose_default_limit

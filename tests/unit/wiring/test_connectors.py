@@ -12,12 +12,7 @@ from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.system.archive_spec import checksum_list_path
-from strongbox.wiring import (
-    authentication_problems,
-    build_rotation_hosts,
-    get_host_context,
-    principal_clash_problem,
-)
+from strongbox.wiring import get_host_context
 from strongbox.wiring.connect_worker_inputs import rest_api_principals
 from strongbox.wiring.connectors import (
     build_connector_configs,
@@ -25,6 +20,8 @@ from strongbox.wiring.connectors import (
     resolve_plugin_archives,
     rest_connection_by_worker,
 )
+from strongbox.wiring.host_context import build_rotation_hosts
+from strongbox.wiring.shared_role_inputs import authentication_problems, principal_clash_problem
 from tests.unit.ca_directory import anchor_of
 from tests.unit.tls_support import YEAR, make_cluster
 from tests.unit.wiring.connectors_support import cluster

@@ -1,6 +1,6 @@
 """The input that roles get for a host."""
 
-from strongbox.wiring import build_rotation_hosts
+from strongbox.wiring.host_context import build_rotation_hosts
 from tests.unit.wiring.migration_support import declare
 
 

@@ -5,9 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.access.client_usage_log import UsageLog, UsageRecord
-from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.broker_probe import has_kafka_3_classpath
+from strongbox.roles.access.host.usage_log import UsageLog, UsageRecord
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker, has_kafka_3_classpath
 from strongbox.roles.kafka.kafka_4_client_compat import find_kafka_4_client_problem
 from strongbox.services._broker_defaults import describe_changed_defaults
 from strongbox.wiring.prechecks import kafka_4_client_warnings

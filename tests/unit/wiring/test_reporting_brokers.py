@@ -6,8 +6,8 @@ import pytest
 
 from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
-from strongbox.roles.migration.plan import ZookeeperMigrationState
 from strongbox.roles.moves.admin_client import BrokerRelay, ObservedAssignment
+from strongbox.services.host.zookeeper_migration_state import ZookeeperMigrationState
 from strongbox.wiring._phases import migration_status, takeover_status
 from tests.unit.wiring.migration_support import declare
 

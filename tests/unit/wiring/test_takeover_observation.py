@@ -6,7 +6,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.inventory.cluster import with_takeover_phase
-from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.protocol.codec import ProtocolError
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.moves.admin_client import BrokerRelay
 from strongbox.wiring._phases import takeover_status

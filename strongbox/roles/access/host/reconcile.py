@@ -18,11 +18,11 @@ from strongbox.engine.host.probe_helpers import CallError
 from strongbox.operator_io._change import Change, describe_unapproved, list_unmarked_lines
 from strongbox.protocol.any_server_query import (
     ServerConnection,
-    Transport,
     fetch_cluster_metadata,
     make_server_connect_function,
     query_any_server,
 )
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     MAX_REQUEST_RECORDS,
     OF_TOPIC,
@@ -30,7 +30,7 @@ from strongbox.protocol.kafka_api import (
     UNKNOWN_TOPIC,
     Acl,
     ConfigEntry,
-    ProtocolError,
+    Transport,
     describe_configs_request,
     fetch_scram_users,
     fetch_topic_configs,

@@ -31,8 +31,9 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import TypeVar, cast
 
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memory_pem_path
-from strongbox.protocol.kafka_api import HEARTBEAT, ProtocolError, metadata_request, parse_metadata
+from strongbox.protocol.kafka_api import HEARTBEAT, metadata_request, parse_metadata
 from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
 from strongbox.roles.clients.standalone._age_identity import RECIPIENTS_COMMENT, check_age_identity
 from strongbox.roles.clients.standalone._not_checked import NotChecked

@@ -16,8 +16,9 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import urlencode, urlsplit
 from urllib.request import Request, urlopen
 
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import PARTIAL_CHAIN
-from strongbox.protocol.kafka_api import AUTHENTICATE, ProtocolError, Transport
+from strongbox.protocol.kafka_api import AUTHENTICATE, Transport
 from strongbox.protocol.scram import REFUSED, sasl_handshake
 
 MECHANISM = "OAUTHBEARER"

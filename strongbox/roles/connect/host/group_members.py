@@ -11,7 +11,8 @@ from strongbox.protocol.any_server_query import (
     make_server_connect_function,
     query_any_server,
 )
-from strongbox.protocol.kafka_api import ClusterMetadata, ProtocolError, fetch_group_clients
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import ClusterMetadata, fetch_group_clients
 from strongbox.protocol.polling import poll
 
 _OFFSETS_TOPIC = "__consumer_offsets"

@@ -20,9 +20,9 @@ from strongbox.protocol.tls_hello import (
     ALL_GROUPS,
     CLASSICAL_GROUPS,
     HYBRID_GROUPS,
+    build_client_hello,
     probe_key_exchange_group,
 )
-from strongbox.protocol.tls_hello import build_client_hello as build_client_hello
 from strongbox.roles.evidence.host.port_scan_types import (
     NO_CA,
     Attempt,

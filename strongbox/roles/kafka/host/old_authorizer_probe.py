@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from strongbox.protocol.any_server_query import ServerConnection, make_server_connect_function
-from strongbox.protocol.kafka_api import BROKER, ProtocolError, fetch_configs
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import BROKER, fetch_configs
 
 _AUTHORIZER = "authorizer.class.name"
 _CLUSTER_AUTHORIZATION_FAILED = 31

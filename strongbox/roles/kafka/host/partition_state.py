@@ -13,7 +13,6 @@ from typing import NamedTuple
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.any_server_query import (
     ServerConnection,
-    Transport,
     fetch_cluster_metadata,
     fetch_quorum,
     query_any_server,
@@ -22,6 +21,7 @@ from strongbox.protocol.kafka_api import (
     MIN_ISR,
     OF_TOPIC,
     ClusterMetadata,
+    Transport,
     describe_log_dirs_request,
     fetch_topic_configs,
     parse_log_dirs,

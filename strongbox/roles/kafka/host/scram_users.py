@@ -19,6 +19,7 @@ from strongbox.protocol.any_server_query import (
     make_server_connect_function,
     query_any_server,
 )
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import (
     make_tls_client_context,
     open_transport,
@@ -26,7 +27,6 @@ from strongbox.protocol.connection import (
 )
 from strongbox.protocol.kafka_api import (
     BROKER,
-    ProtocolError,
     ScramCredential,
     ScramUserKey,
     alter_scram_users,

@@ -13,7 +13,7 @@ from strongbox.protocol.any_server_query import (
     fetch_cluster_metadata,
     query_any_server,
 )
-from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.partition_offsets import EARLIEST, LATEST, fetch_partition_offsets
 
 NULL = "strongbox-null"

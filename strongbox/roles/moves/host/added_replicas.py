@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from strongbox.protocol.any_server_query import ServerConnection, Transport, query_any_server
-from strongbox.protocol.kafka_api import LIST_REASSIGNMENTS
+from strongbox.protocol.any_server_query import ServerConnection, query_any_server
+from strongbox.protocol.kafka_api import LIST_REASSIGNMENTS, Transport
 
 _TIMEOUT_MS = 10_000
 

@@ -10,6 +10,7 @@ from pyinfra import logger
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.tls.key_services import ca_key_reference
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
 from strongbox.roles.tls.key_services.key_service_base import (
     KeyService,
@@ -17,7 +18,7 @@ from strongbox.roles.tls.key_services.key_service_base import (
     KeyServiceUnavailableError,
     make_remote_signing_key,
 )
-from strongbox.roles.tls.key_services.settings import KeyServiceSettings, get_key_service_client
+from strongbox.roles.tls.key_services.settings import get_key_service_client
 from strongbox.roles.tls.pki import private_keys
 from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
 

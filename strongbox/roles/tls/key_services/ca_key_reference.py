@@ -18,17 +18,14 @@ from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode_text
+from strongbox.roles.tls.key_services._settings_model import KINDS, KeyServiceSettings
 from strongbox.roles.tls.key_services.key_service_base import (
     KeyService,
     KeyServiceError,
     ca_key_name_prefix,
     make_verified_remote_key,
 )
-from strongbox.roles.tls.key_services.settings import (
-    KINDS,
-    KeyServiceSettings,
-    get_key_service_client,
-)
+from strongbox.roles.tls.key_services.settings import get_key_service_client
 from strongbox.roles.tls.pki.private_keys import PrivateKey
 
 SUFFIX = ".key.json"

@@ -9,11 +9,7 @@ from collections.abc import Sequence
 from functools import cache
 from itertools import combinations
 
-from strongbox.roles.tls.key_services._settings_model import KINDS as KINDS
-from strongbox.roles.tls.key_services._settings_model import HsmLocation as HsmLocation
-from strongbox.roles.tls.key_services._settings_model import (
-    KeyServiceSettings as KeyServiceSettings,
-)
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.key_service_base import KeyService
 
 

@@ -27,7 +27,7 @@ from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 
 Hosts = Mapping[str, HostCertificates]
 # Reads the current CAs, and the records of the clients to which they issued certificates.

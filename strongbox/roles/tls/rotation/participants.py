@@ -39,7 +39,7 @@ from strongbox.roles.tls.rotation.plan import (
 from strongbox.roles.tls.rotation.settings import CertRotationMode, RotateSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trusted_issuers import locate_anchor
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 
 
 @dataclass(frozen=True)

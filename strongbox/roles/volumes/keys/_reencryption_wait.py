@@ -8,8 +8,9 @@ from typing import Any
 
 import gevent
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine._long_run import Progress, admit_urgent_runs, reconnect_if_lost
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import is_host_lock_lost
 from strongbox.engine.run_options import SessionError
 from strongbox.operator_io.errors import OperatorError

@@ -31,6 +31,7 @@ from strongbox.engine.operations import (
 from strongbox.operator_io._change import Change
 from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.trusted_header_digests import write_rotation_requests
@@ -57,12 +58,7 @@ from strongbox.roles.volumes.keys.step_executor import (
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import OLDER_SNAPSHOTS, make_volume_state_probe
-from strongbox.roles.volumes.plan import (
-    VolumeAction,
-    VolumeRefusal,
-    VolumeRefusalReason,
-    is_open_with_other_key,
-)
+from strongbox.roles.volumes.plan import VolumeAction, VolumeRefusal, is_open_with_other_key
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
 T = TypeVar("T")

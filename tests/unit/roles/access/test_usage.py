@@ -6,12 +6,11 @@ from hypothesis import strategies as st
 
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.client_usage_log import (
-    UsageRecord,
     filter_application_usage,
     find_missing_acls,
-    parse_usage_log,
     suggest_acl_entry,
 )
+from strongbox.roles.access.host.usage_log import UsageRecord, parse_usage_log
 from strongbox.roles.access.settings import PrincipalAcls
 
 WORDS = st.text(st.characters(exclude_categories=("Cs",)), max_size=5)

@@ -14,13 +14,13 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
+from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
     ClusterMetadata,
     ConfigEntry,
     LogDir,
     PartitionState,
-    ProtocolError,
 )
 from strongbox.roles.adoption.plan import (
     AdoptionStatus,

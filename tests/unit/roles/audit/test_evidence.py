@@ -12,7 +12,7 @@ import pytest
 from strongbox.compliance.check_types import (
     InspectionError,
 )
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
 from strongbox.roles.audit import checks, evidence
 from strongbox.roles.audit.checkpoints import Checkpoint
 from strongbox.roles.audit.host import journal_recorder, log_status

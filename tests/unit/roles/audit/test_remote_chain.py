@@ -7,7 +7,8 @@ import zlib
 
 import pytest
 
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit import remote_chain
 from strongbox.roles.audit.host import log_pages
 from strongbox.roles.audit.host.event_fields import parse_event

@@ -20,7 +20,7 @@ from strongbox.roles.clients.client_bundle import (
 from strongbox.roles.clients.standalone import oauth
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
 from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM
-from strongbox.wiring import build_oauth_client_config
+from strongbox.wiring.shared_role_inputs import build_oauth_client_config
 from tests.support.execution.speed import nobody
 from tests.support.oidc.provider_shapes import CLIENT, SHAPES
 from tests.support.pki import signing_ca

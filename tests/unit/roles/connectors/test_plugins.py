@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import install_archive_commands
 from strongbox.roles import connectors
 from strongbox.roles.connect.files import render_worker_files

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile
-from strongbox.engine.host_calls import HostCallError
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.controller.settings import problems
 from strongbox.roles.kafka.files import render_broker_files, render_server_properties

@@ -16,7 +16,7 @@ from strongbox.roles.controller.restart_safety import (
     majority_size,
     select_controllers_to_start_last,
 )
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 from tests.support.execution.thorough import examples
 
 NOW = 1_000_000

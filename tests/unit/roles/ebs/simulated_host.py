@@ -20,9 +20,9 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.roles.ebs import deploy, facts, operations
 from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.host import disk_probe
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.ebs.plan import find_free_device_name
-from strongbox.roles.ebs.scripts.host import disk_probe
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.support.aws.simulated import REGION, SimulatedAws
 

@@ -12,7 +12,8 @@ from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_error_messages import AwsError, DryRunError
 from strongbox.roles.ebs.aws_resource_types import HOST, NODE, REQUEST, VolumeRef
 from strongbox.roles.ebs.plan import EbsRefusedError, KmsKeyStep
-from strongbox.wiring import build_ebs_hosts, get_host_context, volumes_by_host
+from strongbox.wiring import get_host_context
+from strongbox.wiring.host_context import build_ebs_hosts, volumes_by_host
 from tests.support.aws.simulated import REGION, SimulatedAws, deny
 from tests.support.aws.simulated.ec2 import tags_of
 from tests.support.execution.thorough import THOROUGH

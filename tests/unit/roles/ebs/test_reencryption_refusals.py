@@ -7,9 +7,9 @@ import pytest
 
 from strongbox.roles.ebs import operations
 from strongbox.roles.ebs.aws_resource_types import nvme_serial
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.ebs.plan import EBS_MODEL, EbsRefusedError
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.ebs.settings import EbsSettings
 from tests.unit.roles.ebs.plan_support import ARN, DISK, INSTANCE
 

@@ -9,7 +9,7 @@ import pytest
 
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.ebs import facts
-from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, probe_host_disks
+from strongbox.roles.ebs.host.disk_probe import NvmeDisk, probe_host_disks
 from strongbox.roles.ebs.volume_request import VolumeRequest
 from tests.support.hosts.call_replies import call_locally
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 from rich.console import Console
 
+from strongbox.compliance.check_types import Check
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport, print_report
 from tests.unit.roles.evidence.checks_support import declared, host_state, seen
 

@@ -7,7 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.roles.evidence import canary_crash_proof
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.roles.evidence.host import canary_search, crash_steps

@@ -7,20 +7,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from strongbox.compliance.check_types import Check, InspectionError
 from strongbox.engine.file_plan import ManagedDirectory, PathKind, PathState
 from strongbox.protocol import kafka_api
 from strongbox.roles.evidence import broker_checks, compliance_controls, evaluate
 from strongbox.roles.evidence.compliance_controls import REQUIREMENTS
 from strongbox.roles.evidence.facts import make_host_state_query
 from strongbox.roles.evidence.host.host_state import TreeRule
-from strongbox.roles.evidence.model import (
-    Check,
-    CheckAnswer,
-    CheckOutcome,
-    ExpectedBroker,
-    HostInspection,
-    InspectionError,
-)
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, ExpectedBroker, HostInspection
 from strongbox.roles.evidence.process_checks import check_known_cves
 from strongbox.services import cve_advisories
 from strongbox.wiring import verification_inputs

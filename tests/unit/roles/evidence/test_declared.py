@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
 from strongbox.inventory.cluster import (
     ROLES,
     RawInventoryHost,

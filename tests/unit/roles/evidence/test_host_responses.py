@@ -9,12 +9,13 @@ import pytest
 from paramiko import SSHException
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
+from strongbox.compliance.check_types import Check, RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.engine.facts import END
-from strongbox.engine.host_calls import NEW_HOST
+from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.host.probe_dispatcher import END
 from strongbox.roles.evidence import canary_crash_proof, deploy, evaluate
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
-from strongbox.roles.evidence.model import Check, CheckOutcome, HostInspection, RoleCheck
+from strongbox.roles.evidence.model import CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
 from tests.support.hosts.call_replies import call_locally
 from tests.support.hosts.simulated_calls import local_host

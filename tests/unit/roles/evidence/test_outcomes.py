@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from strongbox.compliance.check_types import CheckResult, PassEvidence, RoleCheck
+from strongbox.compliance.check_types import Check, CheckResult, PassEvidence, RoleCheck
 from strongbox.engine import fact_cache
 from strongbox.inventory.cluster import ROLES
 from strongbox.roles.evidence import (
@@ -22,7 +22,7 @@ from strongbox.roles.evidence.host.canary_search import Capture
 from strongbox.roles.evidence.host.crash_steps import can_attach_to_broker
 from strongbox.roles.evidence.host.host_state import HostState, Unreadable
 from strongbox.roles.evidence.host.port_scan_types import Handshake, PortScan
-from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import encode_pem_keystore

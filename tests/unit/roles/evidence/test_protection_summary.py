@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.check_types import Check
 from strongbox.compliance.crypto_assets import (
     AES_256_XTS,
     AssetListing,
@@ -18,7 +19,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.evidence.compliance_controls import map_checks_to_requirements
 from strongbox.roles.evidence.evaluate import evaluate_all_checks
-from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.wiring.verification_inputs import build_expected_hosts, list_all_checks

@@ -14,8 +14,8 @@ from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.settings import CommonSettings
-from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.files import expected_start_digests
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.kafka.layout import BrokerHost
 from tests.support.hosts.call_replies import answer, problem

@@ -21,9 +21,10 @@ from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.next_steps import collect_next_steps
 from strongbox.protocol.polling import poll
 from strongbox.roles.kafka import deploy, operations
-from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker, build_cluster_report
+from strongbox.roles.kafka.facts import ClusterReport, build_cluster_report
 from strongbox.roles.kafka.files import expected_start_digests
 from strongbox.roles.kafka.host import broker_readiness
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import (
     ReportedCluster,
     ReportedTopic,
@@ -35,6 +36,7 @@ from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.kafka.shell_commands import list_checked_listeners
 from strongbox.services import _awaited_services, lifecycle
+from strongbox.services._awaited_services import require_services_checked
 from strongbox.services.host.readiness import StartWait
 from strongbox.services.lifecycle import (
     ensure_keystores_loaded,
@@ -254,12 +256,12 @@ def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_f
     with Run(answers({NAMES[0]: observed(node, running=False, **on_host)})) as run:
         steps = collect_next_steps(run.state)
         start, *wait = run.commands(NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes)
-        assert run.commands(NAMES[1], lifecycle.require_services_checked) == []
+        assert run.commands(NAMES[1], require_services_checked) == []
         if waits:
-            assert run.commands(NAMES[0], lifecycle.require_services_checked) == []
+            assert run.commands(NAMES[0], require_services_checked) == []
         else:
             with pytest.raises(OperationError, match="unknown whether Kafka can serve"):
-                run.commands(NAMES[0], lifecycle.require_services_checked)
+                run.commands(NAMES[0], require_services_checked)
     assert "systemctl start kafka.service" in start and len(wait) == waits
     assert ["not waited for" in step for step in steps] == ([] if waits else [True])
 

@@ -11,6 +11,7 @@ from strongbox.roles.kafka.facts import build_cluster_report
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.services import lifecycle
+from strongbox.services._awaited_services import hosts_awaiting_readiness
 from strongbox.services.lifecycle import ensure_service_started, restart_if_outdated
 from tests.support.hosts.call_replies import problem
 from tests.unit.roles.controller.files_support import host as controller
@@ -74,7 +75,7 @@ def test_lagging_replica_blocks_the_restart_but_not_its_plan():
 def test_broker_that_this_run_has_stopped_is_waited_for_although_it_is_current():
     with Run(answers(CURRENT)) as run:
         assert not restart(run)
-        lifecycle.hosts_awaiting_readiness("kafka").add(FIRST)
+        hosts_awaiting_readiness("kafka").add(FIRST)
         assert "broker_readiness" in restart(run)
 
 

@@ -18,7 +18,7 @@ from strongbox.roles.kafka.restart_safety import (
     format_topic_size_and_retention,
     select_brokers_to_start_last,
 )
-from strongbox.services.systemd_commands import ServiceState
+from strongbox.services.host.service_state import ServiceState
 
 BROKERS = st.integers(1, 6)
 

@@ -11,7 +11,8 @@ from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.secret_source import Secret, SecretError
 from strongbox.protocol import kafka_api, scram
 from strongbox.protocol.any_server_query import ServerConnection
-from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.scram_user_settings import describe_short_passwords, read_scram_passwords
 from strongbox.roles.kafka.settings import problems

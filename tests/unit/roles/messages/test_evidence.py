@@ -6,7 +6,7 @@ import pytest
 from pyrage import x25519
 
 from strongbox.compliance.check_types import InspectionError
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine._call_format import HostCallError
 from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import evidence
@@ -15,8 +15,7 @@ from strongbox.roles.messages.evidence import (
     evaluate_message_encryption,
     find_wrongly_encrypted_records,
 )
-from strongbox.roles.messages.facts import NULL
-from strongbox.roles.messages.host.record_sampler import RecordSample
+from strongbox.roles.messages.host.record_sampler import NULL, RecordSample
 from tests.unit.roles.messages.bundles_support import ORDERS, site
 from tests.unit.roles.messages.evidence_support import newest
 

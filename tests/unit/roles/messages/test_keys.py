@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient
 from strongbox_messages import SettingsError, topic_scan
 
 from strongbox.cli import messages_disable_key, messages_key_usage
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError
 from strongbox.roles.messages.settings import MessagesSettings

@@ -18,7 +18,8 @@ from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls import keystore_planning
 from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, keystores
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.wiring import get_host_context, metrics_scrape_targets
+from strongbox.wiring import get_host_context
+from strongbox.wiring.host_context import metrics_scrape_targets
 from strongbox.wiring.shared_role_inputs import archive_problems
 from tests.support.pki.company_ca import ROOT, CompanyCa
 from tests.unit.cli.client_support import site as site

@@ -11,7 +11,6 @@ from strongbox.roles.migration.plan import (
     PROPERTIES,
     MigrationPhase,
     MigrationStatus,
-    ZookeeperMigrationState,
     cluster_migration_phase,
     explain_incomplete_phase,
     needs_zookeeper,
@@ -19,6 +18,7 @@ from strongbox.roles.migration.plan import (
     node_migration_phase,
 )
 from strongbox.services import lifecycle
+from strongbox.services.host.zookeeper_migration_state import ZookeeperMigrationState
 
 ALL = (1, 2, 3)
 NOTHING = ZookeeperMigrationState(left=False, copied=False, decides=False, brokers=ALL)

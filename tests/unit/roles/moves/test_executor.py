@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from strongbox.protocol import kafka_api, polling
-from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState, ProtocolError
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.moves import admin_client, executor, operations
 from strongbox.roles.moves.admin_client import BrokerRelay, LeftoverThrottles, RelayHost
 from strongbox.roles.moves.plan import TopicPartition

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.protocol import polling
-from strongbox.protocol.kafka_api import ClusterMetadata, ProtocolError
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import ClusterMetadata
 from strongbox.roles.moves import executor
 from strongbox.roles.moves.admin_client import (
     BrokerRelay,

@@ -7,7 +7,7 @@ import pytest
 from strongbox.compliance.check_types import InspectionError
 from strongbox.roles.patches import checks, evidence, pending_update_age
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
-from strongbox.roles.patches.facts import PendingUpdates
+from strongbox.roles.patches.host.pending_updates import PendingUpdates
 
 TODAY = datetime.date(2026, 3, 1)
 

@@ -9,7 +9,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.roles.patches import operations
-from strongbox.roles.patches.facts import PendingUpdates
+from strongbox.roles.patches.host.pending_updates import PendingUpdates
 from strongbox.roles.patches.operations import PatchTarget, check_patching_is_safe, install_updates
 from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.services.restart_batches import ReplicaPlacement

@@ -5,8 +5,8 @@ import os
 import pytest
 
 from strongbox.roles.patches import checks, evidence
-from strongbox.roles.patches.facts import PendingUpdates
 from strongbox.roles.patches.host import pending_updates
+from strongbox.roles.patches.host.pending_updates import PendingUpdates
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,9 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from strongbox.operator_io.kafka_error_codes import KAFKA_ERROR
+from strongbox.operator_io.secret_definition import MASK
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import (
-    MASK,
     RedactionRule,
     RedactionRuleError,
     extract_example_secrets,

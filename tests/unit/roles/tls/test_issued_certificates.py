@@ -1,7 +1,7 @@
 import pytest
 
 from strongbox.cli.client import _find_client_to_renew, _remove_from_issued_list
-from strongbox.cli.common import CliError
+from strongbox.cli.command_group import CliError
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName, client
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, IssuedRecordError

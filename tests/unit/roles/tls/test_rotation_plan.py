@@ -18,7 +18,8 @@ from strongbox.roles.tls.rotation.plan import (
     simulate_ca_rotation,
 )
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.services.systemd_commands import STORES, ServiceState
+from strongbox.services.host.service_state import ServiceState
+from strongbox.services.systemd_commands import STORES
 from tests.support.execution.thorough import examples
 
 FIRST = RotationParticipant(1, frozenset({1}))

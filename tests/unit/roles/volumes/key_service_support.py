@@ -22,8 +22,8 @@ from typing import Any
 import boto3
 import pytest
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
-from strongbox.engine.host_calls import HostCallError
 from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.custody.protocol import KEY_BYTES, KeyContext, WrappedKey
 from strongbox.roles.custody.settings import CustodySettings

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.volume_setup import replace_managed_block

@@ -6,7 +6,7 @@ import pytest
 
 from strongbox.inventory.role_hosts import combine_role_hosts, load_role_host
 from strongbox.roles.volumes.header_digest_check import Pin
-from strongbox.wiring import volumes_by_host
+from strongbox.wiring.host_context import volumes_by_host
 from tests.unit import custody_support
 from tests.unit.roles.volumes.operations_support import Run
 from tests.unit.simulated_volume import MemoryCustody

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host.probe_dispatcher import to_json_value
-from strongbox.engine.host_calls import HostCallError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt

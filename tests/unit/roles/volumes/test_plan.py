@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.custody.protocol import WrappedKey
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedDisk
 from strongbox.roles.volumes.luks2_header import LuksSummary
@@ -20,7 +21,6 @@ from strongbox.roles.volumes.plan import (
     DesiredVolume,
     VolumeAction,
     VolumeRefusal,
-    VolumeRefusalReason,
     VolumeStep,
     VolumeStepReason,
     choose_dm_crypt_flags,

@@ -2,7 +2,8 @@
 
 import pytest
 
-from strongbox.roles.volumes.plan import CONFIRMABLE, VolumeRefusalReason
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
+from strongbox.roles.volumes.plan import CONFIRMABLE
 
 
 @pytest.mark.parametrize("reason", VolumeRefusalReason, ids=lambda reason: reason.name)

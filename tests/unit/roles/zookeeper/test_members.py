@@ -9,8 +9,8 @@ import pytest
 
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import unsafe_changes
-from strongbox.roles.zookeeper.facts import EnsemblePeer, ObservedZookeeper
 from strongbox.roles.zookeeper.host import server_probe
+from strongbox.roles.zookeeper.host.server_probe import EnsemblePeer, ObservedZookeeper
 from strongbox.roles.zookeeper.restart_safety import DOWN, ServerMode, ServerState
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.support.execution.speed import HANGS_S

@@ -1,0 +1,1 @@
+"""The EBS role's code that runs on hosts."""

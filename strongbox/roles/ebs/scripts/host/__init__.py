@@ -1,1 +1,0 @@
-"""Probes of the EBS role. They cannot be in ``roles.ebs.host``, a former name of `host_config`."""
