@@ -22,6 +22,8 @@ from strongbox import version
 
 INVENTORY, SITE, UNLOCK = "inventories/vagrant.py", "deploys/site.py", "deploys/unlock.py"
 VERIFY = "deploys/verify.py"
+# Those that `lab.load` creates are undeclared.
+_REMOVE_ACLS = "sudo kafka-cli acls --remove --force --topic hello --group hello"
 #: Prints the distribution, and versions of what differs most between distributions.
 SYSTEM = (
     '. /etc/os-release; echo "$PRETTY_NAME"; uname -srm; '
@@ -100,6 +102,8 @@ class Proof:
             self._unchanged()
         if not plan.read(os.environ).box.file:
             with self._step("checks"):
+                broker = next(item for item in made if item.role == "brokers")
+                self.vagrant.ssh(broker, _REMOVE_ACLS)
                 reports = f"evidence_dir={self.vagrant.lab.folder / 'evidence'}"
                 self.open_checks = not_passed(self._as_json(VERIFY, "--data", reports).stdout)
 

@@ -92,7 +92,10 @@ def _require_approval_of_unplanned(changes: Sequence[Change]) -> None:
 
 def _refuse_unplanned(changes: Sequence[Change]) -> str:
     # The next plan may lack them again, so the tokens that this run needed are kept.
-    tokens = [*_list_given_tokens(), compute_token(_name_cluster(), changes)]
+    tokens = _list_given_tokens()
+    if not tokens and list_destructive_changes():  # beside a token, options approve nothing
+        tokens = [compute_plan_token()]
+    tokens.append(compute_token(_name_cluster(), changes))
     problem = "the run ended before destructive changes that its plan lacked"
     return _format_refusal(problem, changes, tokens)
 

@@ -88,6 +88,11 @@ def is_on_command_line(setting: str) -> bool:
     return setting in inventory.get_override_data()  # type: ignore[no-untyped-call]
 
 
+def is_planned_before_site_has_run() -> bool:
+    """Return whether this is the plan of a run with ``site``, which may yet start the services."""
+    return not state.is_executing and any(it.name == "site" for it in get_run_options().deploys)
+
+
 def list_option_values(setting: str) -> list[str]:
     """Return the items of a setting that was given with ``--data``; none if it was not."""
     value = inventory.get_override_data().get(setting)  # type: ignore[no-untyped-call]

@@ -29,9 +29,14 @@ def describe_moves(folder: Path, anchor: Path) -> list[str]:
 def move_revocations(folder: Path, anchor: Path) -> None:
     """Add the entries to the anchor, then delete their files.
 
-    A list of certificates with an invalid line stays, as deploys report that line.
+    A list with an invalid line stays, as deploys report that line.
     """
-    revocation_list.update(folder, anchor)
+    listed = revocation_list.load(folder, anchor)
+    if listed.invalid:
+        principals = revoked_clients.PRINCIPALS
+        revoked_clients.write_anchored_revocations(anchor, principals, listed.principals)
+    else:
+        revocation_list.update(folder, anchor)
     entries = revoked_certificates.load_revoked_certificates(folder).values()
     revoked_certificates.add_revoked_certificates(anchor, filter(None, entries))
     if all(entries):

@@ -152,7 +152,6 @@ def _for_access(context: HostContext) -> access.CheckInput | None:
         name=context.name,
         checks_cluster=context.is_first_broker,
         connection=context.broker_admin_connection,
-        is_declared=bool(context.node.access.model_fields_set or cluster.all_connectors),
         get_desired=partial(desired_access_state, cluster),
         get_revocations=partial(load_cluster_revocations, cluster),
         worker_topics=cluster.connect_topic_prefixes,

@@ -77,6 +77,15 @@ def test_replication_factor_mismatch_fails_the_run_after_other_changes_are_appli
     )  # fmt: skip
 
 
+def test_misspelt_topic_to_delete_fails_the_run_unless_it_is_in_the_files(inventory, pyinfra):
+    answer(inventory, absent=["bils"])
+    option = "--data", "access_delete_topics=bils"
+    for how in ("-y", "--dry"):
+        ended(pyinfra(inventory, ACCESS, how, *option), 1, "there is no topic bils: correct the")
+    inventory.everywhere(access_delete_topics=["bils"])
+    ended(pyinfra(inventory, ACCESS, "-y"), 0, "there is no topic bils")
+
+
 def test_change_that_kafka_would_reject_stops_the_run_before_any_change(inventory, pyinfra):
     why = "topic a: Replication factor: 5 larger than"
     answer(inventory, changes=BOTH, refused=[why])
@@ -291,8 +300,7 @@ def test_verify_reports_acls_that_differ_from_the_declaration(inventory, pyinfra
         return [line for item in found for line in item["evidence"]]
 
     answer(inventory, changes=BOTH, others=NOTHING | {"topics": ["old"]})
-    assert claimed() == [], "nothing is declared"
-    assert claimed(access_acls={}) == BOTH, "the last ACL has left the files"
+    assert claimed() == BOTH, "the last access setting has left the files"
     assert claimed(access_acls={"billing": {"consumes": "orders"}}) == BOTH
     answer(inventory, outdated=["kafka2.fake.test:9093"])
     assert claimed()[0].startswith("kafka2.fake.test:9093 enforces other ACLs")

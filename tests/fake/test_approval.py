@@ -247,6 +247,14 @@ def test_run_stops_before_a_destructive_change_that_arises_after_its_plan(
     assert done.exists()
 
 
+def test_printed_command_keeps_what_an_option_has_approved(run, inventory, done):
+    inventory.everywhere(x_late="b")
+    refused = run("-y", "--data", "x_delete=a")
+    ended(refused, 1, "its plan lacked")
+    ended(run("-y", "--data", "x_delete=a", *read_command(refused)[-2:]), 0)
+    assert done.exists()
+
+
 def test_plan_without_destructive_changes_has_no_token_and_runs_with_any(run, inventory, done):
     inventory.everywhere(x_planned="")
     assert run("--dry").stdout == ""

@@ -73,3 +73,14 @@ def test_first_plan_lists_each_path_once_and_names_the_disks_above_the_prompt(
     brokers = re.findall(r"(?m)^  (?:\[[^\]]*kafka1.*?\] )?(/\S+): create$", listed)
     assert len(brokers) == len({*brokers}) > 20
     assert repeated.count("volume 'main' on /dev/disk/by-id/main") == 6
+
+
+def test_one_deploy_installs_the_cluster_and_then_applies_its_access(
+    plan, inventory, pyinfra, tmp_path
+):
+    """Its plan is made while no broker can be asked."""
+    inventory.everywhere(access_topics={"orders": {}})
+    deploy = tmp_path / "both.py"
+    deploy.write_text("from strongbox.deploys import access, site\nsite()\naccess()\n")
+    result = pyinfra(inventory, str(deploy), answer="no\n", variables=PASSPHRASE)
+    ended(result, 1, "the declared topics, ACLs and quotas (depends on the run)")

@@ -105,6 +105,12 @@ def test_rotation_of_one_ca_does_not_approve_retiring_another(site, run):
     ended(run(*site.retired_ca(), "-y", *options), 1, REFUSAL, "retires CA clients g1")
 
 
+def test_cas_that_the_files_select_limit_what_rotate_ca_approves(site, run):
+    words = site.retired_ca()
+    site.inventory.everywhere(rotate_ca="cluster")
+    ended(run(*words, "-y", "--data", "rotate=ca"), 1, REFUSAL, "retires CA clients g1")
+
+
 @pytest.mark.parametrize(
     ("kind", "retired"),
     [

@@ -27,7 +27,7 @@ from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
-from tests.support.verification.verify_runs import answers
+from tests.support.verification.verify_runs import answers, assert_passed
 
 pytestmark = [takes_long, pytest.mark.own_kernel]
 INVENTORY = "inventories/payments.py"
@@ -95,7 +95,8 @@ class Operator:
         return json.loads((max(self.folder.glob("evidence/payments/*/report.json"))).read_text())
 
     def assert_verified(self):
-        self.deploy("verify")
+        result = self.run("pyinfra", INVENTORY, "deploys/verify.py", "-y")
+        assert_passed(self.newest_report(), result)
         passed = set(answers(self.newest_report(), "holds"))
         for host in ("controller1", "kafka1"):
             assert {("volumes.ebs", host), ("volumes.encrypted", host)} <= passed

@@ -24,7 +24,7 @@ from tests.support.verification.deviations import (
     Deviation,
 )
 from tests.support.verification.verify_runs import (
-    answers,
+    assert_passed,
     check,
     verifying,
 )
@@ -54,7 +54,6 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
     before, pids = state(cluster), cluster.pids()
     result = verifying(cluster, "-vvv", "--debug")
     output = result.stdout + result.stderr
-    assert result.returncode == 0, output[-3000:]
     after = state(cluster)
     changed = {name: {*after[name].split("\n")} ^ {*before[name].split("\n")} for name in before}
     assert (set().union(*changed.values()), cluster.pids()) == (set(), pids)
@@ -64,7 +63,7 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
     for file in newest.iterdir():
         assert_none(file.read_text(), canaries, str(file))
     report = json.loads((newest / "report.json").read_text())
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert_passed(report, result)
     weaker = {choice.partition(" ")[0] for choice in report["weaker_by_setting"]}
     of_one_broker = {
         "kafka_allow_acks_from_one_replica",

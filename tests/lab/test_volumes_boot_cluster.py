@@ -21,7 +21,7 @@ from tests.support.disks import dracut, substitution
 from tests.support.disks.boot_unlock import ACTIVE, BOOT, HOST, Booting, provisioned
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
-from tests.support.verification.verify_runs import VERIFY, answers
+from tests.support.verification.verify_runs import VERIFY, assert_passed
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
@@ -59,9 +59,7 @@ def test_verification_passes_on_debian_13(booting: Booting) -> None:
     releases = booting.cluster.everywhere(". /etc/os-release; echo $VERSION_ID")
     assert set(releases.values()) == {"13\n"}
     result = booting.deploy(VERIFY, BOOT, "--json")
-    report = json.loads(result.stdout)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert result.returncode == 0
+    assert_passed(json.loads(result.stdout), result)
 
 
 def test_substituted_disk_stays_closed_and_is_replaced(booting: Booting) -> None:

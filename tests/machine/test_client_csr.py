@@ -6,7 +6,6 @@ import re
 import subprocess
 import sys
 import textwrap
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -20,7 +19,7 @@ from tests.machine.access_support import NAME, libs, ours
 from tests.machine.revocation_support import server
 from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.execution.thorough import takes_long
-from tests.unit.tls_support import YEAR
+from tests.unit.tls_support import YEAR, with_anchor
 
 __all__ = ["libs", "ours", "server"]
 _PAGE = (Path(__file__).parents[2] / "docs/client-setup.md").read_text()
@@ -58,7 +57,7 @@ def test_application_connects_with_its_own_key(server, ours, tmp_path, create, c
     assert hash_public_key(key) in _follow_manual(tmp_path, "sha256")
     (cas, keyring), address = server.cas, f"{NAME}:{server.ports['CLIENT']}"
     now = datetime.datetime.now(datetime.UTC)
-    issuer = ClientCertIssuer(replace(cas, folder=tmp_path / "ca/cluster"), keyring, YEAR, now)
+    issuer = ClientCertIssuer(with_anchor(cas, tmp_path / "ca/cluster"), keyring, YEAR, now)
     issuer.authorities.folder.mkdir(parents=True)
     client = BundleClient("billing", public_key=key)
     for renew in (False, True):

@@ -11,12 +11,14 @@ import json
 import subprocess
 from pathlib import Path
 
+from strongbox.migrations.ca_directory import prove_unconverted_directory
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.tls.pki import ca_passphrase, cluster_cas, issued_client_certs, keystores
+from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.volumes import token
 from tests.machine.released_data_support import released as released
@@ -38,6 +40,8 @@ def test_cas_and_client_certificates_of_format_1_load_and_renew(released: Path) 
     }
     assert known.keys() == {"admin@operators", "demo"}
     assert known["demo"] == before
+    directory = CaDirectory(authorities, keyring, datetime.datetime.now(datetime.UTC))
+    directory.write_anchor(directory.list_entries(prove_unconverted_directory(directory).anchor))
     issuer = client_bundle.ClientCertIssuer(
         authorities, keyring, datetime.timedelta(days=9), datetime.datetime.now(datetime.UTC)
     )

@@ -36,7 +36,7 @@ from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.oidc.identity_provider import Provider
 from tests.unit.roles.clients.oauth_support import log_in
 from tests.unit.roles.kafka.files_support import file, host
-from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+from tests.unit.tls_support import CLUSTER, YEAR, make_cluster, with_anchor
 
 STAFF = {
     "auth": "oidc",
@@ -90,7 +90,7 @@ class Running:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         issuer = client_bundle.ClientCertIssuer(
-            replace(authorities, folder=parent), keyring, YEAR, now
+            with_anchor(authorities, parent), keyring, YEAR, now
         )
         (entrance,) = (it for it in self.node.settings.client_listeners if it.name == self.listener)
         client = client_bundle.BundleClient(

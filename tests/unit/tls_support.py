@@ -5,7 +5,7 @@ import datetime
 import hashlib
 import hmac
 import secrets
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox.roles.tls.pki import ca_lifecycle, keystores
+from strongbox.roles.tls.pki import ca_lifecycle, keystores, trust_anchor
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
@@ -63,6 +63,14 @@ def make_cluster(now=NOW):
         CLUSTER, Path("ca"), {name: (item,) for name, (item, _) in made.items()}
     )
     return authorities, OpenKeyring({item.key_path: key for item, key in made.values()})
+
+
+def with_anchor(cas, folder):
+    """Return the CAs as if they were in that folder, which gets their trust anchor."""
+    moved = replace(cas, folder=folder)
+    entries = trust_anchor.list_required_entries(moved, NOW)
+    trust_anchor.write_anchor(trust_anchor.locate_anchor(folder, None), entries)
+    return moved
 
 
 def pem(*certificates):

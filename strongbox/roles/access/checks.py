@@ -35,7 +35,6 @@ class CheckInput:
 
     :param checks_cluster: it is the one broker that checks what is cluster-wide.
     :param connection: how a program there reaches all brokers.
-    :param is_declared: the folder has an ``access_*`` setting, even an empty one, or a connector.
     :param get_desired: returns the declared access, with the DENY ACLs of the revocation list.
     :param worker_topics: the prefixes of the topics of Connect workers.
     :param token_proofs: the claims that prove an application's token, by OIDC listener.
@@ -44,7 +43,6 @@ class CheckInput:
     name: str
     checks_cluster: bool
     connection: ServerConnection
-    is_declared: bool
     get_desired: Callable[[], DesiredAccess]
     get_revocations: Callable[[], RevocationContext]
     worker_topics: tuple[str, ...]
@@ -56,8 +54,7 @@ class CheckInput:
     "access.declared",
     "Declared topics, ACLs and quotas are in force, and no other ACLs",
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", "CM-6",
-    where=lambda it: it.checks_cluster, off_serves=("AC-6",),
-    off=lambda it: "" if it.is_declared else "access_acls is not set",
+    where=lambda it: it.checks_cluster,
 )  # fmt: skip
 def check_declared_access(it: CheckInput) -> CheckResult:
     desired = it.get_desired()

@@ -14,7 +14,7 @@ from pyinfra.api.operation import operation
 from strongbox.engine._approval import list_texts_approved_for_host
 from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
-from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import (
     Commands,
     _report_changes,
@@ -22,7 +22,11 @@ from strongbox.engine.operations import (
     lock_holder_pid,
     should_print_changes,
 )
-from strongbox.engine.run_options import get_run_options
+from strongbox.engine.run_options import (
+    get_run_options,
+    is_on_command_line,
+    is_planned_before_site_has_run,
+)
 from strongbox.operator_io._change import Change
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
@@ -153,7 +157,14 @@ def sync_topics_acls_quotas(
 
     + declared: access_acls, for the advice on how to keep an ACL
     """
-    diff = fetch_access_diff(host.name, question, wanted)
+    try:
+        diff = fetch_access_diff(host.name, question, wanted)
+    except OperationError:
+        if not is_planned_before_site_has_run():
+            raise
+        _report_changes([Change("the declared topics, ACLs and quotas", depends_on_run=True)])
+        yield StringCommand(":")
+        return
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
     if diff.removed_acls and should_print_changes():
@@ -163,6 +174,8 @@ def sync_topics_acls_quotas(
     if should_print_changes():
         _log_diff(diff)
         _warn_of_undeclared_topic_settings(diff, wanted)
+    if diff.absent and (state.is_executing or get_run_options().dry):
+        _report_absent_topics(diff.absent)
     if diff.changes:
         holder, approved = lock_holder_pid(host), list_texts_approved_for_host(diff.pending)
         yield CallCommand(make_access_change_call(question, wanted, holder, diff.lasts_s, approved))
@@ -223,6 +236,15 @@ def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess)
             add_next_step(line)
 
 
+def _report_absent_topics(names: Sequence[str]) -> None:
+    """Fail the run at its end, as the topic that was meant may still exist."""
+    problem = f"access_delete_topics: there is no topic {', '.join(names)}"
+    if is_on_command_line("access_delete_topics"):
+        fail_at_end(f"{problem}: correct the name, or leave it out if an earlier run deleted it")
+    else:
+        logger.info(f"{host.print_prefix}{problem}")
+
+
 def _log_diff(found: AccessDiff) -> None:
     for line in found.losses:
         logger.warning(f"{host.print_prefix}{line}. This cannot be undone")
@@ -236,9 +258,6 @@ def _log_diff(found: AccessDiff) -> None:
             f"{host.print_prefix}controller_mutation_rate applies to brokers too, so new "
             f"partitions take about {found.lasts_s / 60:.0f} minutes"
         )
-    if found.absent:
-        absent = ", ".join(found.absent)
-        logger.info(f"{host.print_prefix}access_delete_topics: there is no topic {absent}")
     kept = ", ".join(f"{_LABELS.get(part, part)} {found.kept[part]}" for part in PARTS)
     logger.info(f"{host.print_prefix}already as declared: {kept}")
     for part, names in found.others.items():

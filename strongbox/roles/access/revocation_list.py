@@ -84,7 +84,9 @@ def revoked_principals(acls: Iterable[Acl]) -> set[str]:
 def load(folder: Path, anchor: Path) -> RevocationList:
     """Read the list of a cluster's CA folder and trust anchor. A missing file is an empty list."""
     listed = _read_file(locate_anchored_revocations(anchor, PRINCIPALS))
-    return replace(listed, principals=listed.principals | _read_file(folder / FILE).principals)
+    unmoved = _read_file(folder / FILE)
+    principals = listed.principals | unmoved.principals
+    return replace(unmoved if unmoved.invalid else listed, principals=principals)
 
 
 def _read_file(path: Path) -> RevocationList:

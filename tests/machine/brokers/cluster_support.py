@@ -40,7 +40,7 @@ from tests.support.pki.signing_ca import DAY, Signer
 from tests.unit.roles.controller.files_support import text as controller_text
 from tests.unit.roles.kafka.files_support import file as written
 from tests.unit.roles.kafka.files_support import host
-from tests.unit.tls_support import CLUSTER, YEAR
+from tests.unit.tls_support import CLUSTER, YEAR, with_anchor
 
 BILLING = "CN=billing,OU=apps,O=Example Bank"
 APPLICATIONS = {"billing": BILLING, "orders": "CN=orders,O=Example Bank"}
@@ -111,7 +111,7 @@ class Running:
         )  # fmt: skip
         now = datetime.datetime.now(datetime.UTC)
         issuer = client_bundle.ClientCertIssuer(
-            replace(authorities, folder=parent), keyring, YEAR, now
+            with_anchor(authorities, parent), keyring, YEAR, now
         )
         return client_bundle.create_bundle(
             parent, client, issuer, bootstrap=[self.at(listener)]

@@ -7,7 +7,6 @@ import datetime
 import re
 import subprocess
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -44,7 +43,7 @@ from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.execution.thorough import examples, takes_long
 from tests.support.pki import signing_ca
 from tests.support.pki.signing_ca import DAY, Signer
-from tests.unit.tls_support import CLUSTER, YEAR
+from tests.unit.tls_support import CLUSTER, YEAR, with_anchor
 
 
 def test_listed_principal_produces_with_a_certificate_from_an_external_ca(
@@ -52,9 +51,7 @@ def test_listed_principal_produces_with_a_certificate_from_an_external_ca(
 ) -> None:
     authorities, keyring = broker.authorities
     now = datetime.datetime.now(datetime.UTC)
-    issuer = client_bundle.ClientCertIssuer(
-        replace(authorities, folder=tmp_path), keyring, YEAR, now
-    )
+    issuer = client_bundle.ClientCertIssuer(with_anchor(authorities, tmp_path), keyring, YEAR, now)
     client = client_bundle.BundleClient("billing", listener="COMPANY", outside=True)
     topic = {"company": {"replicas": 2, "min.insync.replicas": 1}}
     rights = {"billing": {"produces": "company"}}

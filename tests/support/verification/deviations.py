@@ -193,11 +193,13 @@ ON_DISK = (
               do="printf 'Filename Type\\n/swapfile file 1 0 -2\\n' >/root/swaps; "
                  "mount --bind /root/swaps /proc/swaps",
               undo="umount /proc/swaps; rm /root/swaps"),
-    Deviation("a topic open to everyone", "kafka1", "kafka.acls", everywhere=("kafka.acls",),
+    Deviation("a topic open to everyone", "kafka1", "kafka.acls", ("access.declared",),
+              everywhere=("kafka.acls",),
               do="kafka-cli acls --add --allow-principal 'User:*' --operation Read --topic open",
               undo="kafka-cli acls --remove --force --allow-principal 'User:*' --operation Read "
                    "--topic open"),
     Deviation("an ACL znode that anyone can change", "kafka1", "zookeeper.acls",
+              ("access.declared",),
               do="kafka-cli acls --add --allow-principal User:x --operation Describe --cluster; "
                  "kafka-cli zookeeper-shell setAcl /kafka-acl/Cluster/kafka-cluster "
                  "world:anyone:cdrwa",

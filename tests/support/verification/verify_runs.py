@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -13,6 +14,8 @@ from tests.support.cluster.lab_cluster import Cluster, Result
 from tests.support.verification.deviations import Deviation, restored, started_so
 
 VERIFY = "deploys/verify.py"
+# What `lab.load.prepare` allows the clients of tests, which no folder declares.
+_PREPARED_ACL = re.compile(r"- \S+: (Describe, Read, Write topic|Read group) \S+")
 
 
 def read_newest(cluster: Cluster, file: str = "report.json") -> str:
@@ -31,20 +34,34 @@ def verify(cluster: Cluster, *options: str) -> tuple[dict[str, Any], Result]:
 
 
 def answers(report: dict[str, Any], outcome: str) -> dict[tuple[str, str], list[str]]:
-    """Return the evidence of the results with that outcome, by check and host."""
+    """Return the evidence of the results with that outcome, by check and host.
+
+    A finding that has only the ACLs of the tests' own clients is left out.
+    """
     return {
         (claim["id"], item["host"]): item["evidence"]
         for claim in report["claims"]
         for item in claim["answers"]
-        if item["outcome"] == outcome
+        if item["outcome"] == outcome and not _has_only_prepared_acls(claim["id"], item)
     }
+
+
+def _has_only_prepared_acls(check: str, answer: dict[str, Any]) -> bool:
+    is_finding = (check, answer["outcome"]) == ("access.declared", "finding")
+    return is_finding and all(map(_PREPARED_ACL.fullmatch, answer["evidence"]))
+
+
+def assert_passed(report: dict[str, Any], result: Result) -> None:
+    """Assert that a verification has found nothing, apart from what `answers` leaves out."""
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    has_finding = any(claim["outcome"] == "finding" for claim in report["claims"])
+    assert result.returncode == (2 if has_finding else 0), result.stderr[-4000:]
 
 
 def assert_verified(cluster: Cluster, *options: str) -> dict[str, Any]:
     """Assert that every enabled check passes, and return the report."""
     report, result = verify(cluster, *options)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert result.returncode == 0, result.stderr[-4000:]
+    assert_passed(report, result)
     return report
 
 

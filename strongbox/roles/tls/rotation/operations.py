@@ -12,7 +12,7 @@ from pyinfra.api.operation import operation
 from strongbox.engine._approval import postpone_if_unattended
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, warn_of_destructive_change
-from strongbox.engine.run_options import list_option_values
+from strongbox.engine.run_options import split_option_value
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
@@ -102,7 +102,7 @@ def _announce_retirement(name: CaName, what: str) -> bool:
     """Return whether this run retires the CA. An unattended renewal leaves that to an operator."""
     if postpone_if_unattended(what):
         return False
-    is_selected = name in (list_option_values("rotate_ca") or [name])
+    is_selected = name in (split_option_value(host.data.get("rotate_ca")) or [name])
     warn_of_destructive_change(what, ("rotate=ca",) if is_selected else ())
     return True
 

@@ -240,8 +240,11 @@ def reconcile_volume_keys(
     if not steps:
         host.noop("keys and key backups are up to date")
         return
-    options = ["volumes_rotate", f"volumes_header_confirm={volume.name}"]
-    options += [f"volumes_keyslot_confirm={volume.name}/{slot}" for slot in goal.kill]
+    options = ["volumes_rotate"]
+    if volume.name in keys.settings.header_confirm.split(","):
+        options.append("volumes_header_confirm")
+    if goal.kill:
+        options.append("volumes_keyslot_confirm")
     if set_up is VolumeAction.FORMAT:  # the wiped disk's key backups go with it
         options.append("volumes_wipe_confirm")
     yield from _log_and_run_key_steps(volume, keys, steps, act, (*options,), is_routine=is_routine)
@@ -282,8 +285,9 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
         follow = partial(follow_reencryption, target, volume)
         return map(_done, Reencryption(executor, follow=follow).run_to_completion())
 
-    option = f"volumes_reencrypt_confirm={volume.name}"
-    yield from _log_and_run_key_steps(volume, keys, steps, act, (option,), lost)
+    yield from _log_and_run_key_steps(
+        volume, keys, steps, act, ("volumes_reencrypt_confirm",), lost
+    )
 
 
 @operation()
@@ -315,8 +319,7 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     if action is header_restore.HeaderRemedy.RESTORE:
         backup = losses.name_newest_header_backup(volume, keys.key_backup_store)
         lost = [f"for {backup}, discard {losses.describe_replaced_header(disk.header)}"]
-    option = f"volumes_restore={volume.name}"
-    yield from _log_and_run_key_steps(volume, keys, [action.value], act, (option,), lost)
+    yield from _log_and_run_key_steps(volume, keys, [action.value], act, ("volumes_restore",), lost)
 
 
 @operation()

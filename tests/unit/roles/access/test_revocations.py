@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine import bundler
+from strongbox.migrations.revocations import move_revocations
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host import super_users as probe
@@ -59,6 +60,13 @@ def test_emptied_or_damaged_revocation_list_removes_no_deny_acl(declared, conten
     assert revocation_list.load(
         declared.ca_folder, anchor_of(declared.ca_folder)
     ).find_unlisted_revoked_principals(DENIED, ()) == ["billing"]
+
+
+def test_older_list_with_an_invalid_line_stays_and_is_reported(tmp_path):
+    (older := tmp_path / revocation_list.FILE).write_text("billing\nUser:orders, bills\n")
+    move_revocations(tmp_path, tmp_path / "trust")
+    listed = revocation_list.load(tmp_path, tmp_path / "trust")
+    assert (listed.path, listed.principals, listed.invalid) == (older, {"billing"}, (2,))
 
 
 def test_server_wildcard_and_malformed_entries_in_the_list_are_invalid_and_yield_no_acls(tmp_path):

@@ -4,13 +4,12 @@ import datetime
 import io
 import sys
 from contextlib import redirect_stdout
-from dataclasses import replace
 from functools import cache
 
 import pytest
 
 from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, create_bundle
-from tests.unit.tls_support import YEAR, make_cluster
+from tests.unit.tls_support import YEAR, make_cluster, with_anchor
 
 NOW = datetime.datetime.now(datetime.UTC)
 LONG_AGO = NOW - 3 * YEAR
@@ -23,7 +22,7 @@ def cluster():
 
 def made(cluster, parent, port=1, at=NOW):
     authorities, keyring = cluster
-    issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, at)
+    issuer = ClientCertIssuer(with_anchor(authorities, parent), keyring, YEAR, at)
     servers = [f"localhost:{port}"]
     return create_bundle(
         parent / "clients", BundleClient("orders"), issuer, bootstrap=servers

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-from dataclasses import replace
 
 import pytest
 
@@ -12,7 +11,7 @@ from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from tests.support.execution.speed import HANGS_S, nobody
 from tests.support.oidc.identity_provider import Provider
 from tests.unit.roles.clients.check_connection_support import NOW
-from tests.unit.tls_support import YEAR, make_cluster, rsa_key
+from tests.unit.tls_support import YEAR, make_cluster, rsa_key, with_anchor
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +31,7 @@ def provider(tmp_path):
 def made(cluster, provider, parent, **bearer):
     """Create a bundle for a broker that does not exist."""
     authorities, keyring = cluster
-    issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
+    issuer = ClientCertIssuer(with_anchor(authorities, parent), keyring, YEAR, NOW)
     login = OAuthClientConfig(
         **{
             "issuer": provider.issuer, "endpoint": f"{provider.issuer}/token", "claim": "azp",

@@ -9,7 +9,6 @@ import ssl
 import stat
 import subprocess
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -35,7 +34,7 @@ from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import StoreType
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.unit.roles.tls.keystores_support import Files, handshake
-from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster
+from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster, with_anchor
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)
@@ -44,7 +43,7 @@ AUTHORITIES, KEYRING = make_cluster(NOW)
 @pytest.fixture(autouse=True)
 def folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
     """The folder with the list of issued certificates."""
-    here = replace(AUTHORITIES, folder=tmp_path_factory.mktemp("ca"))
+    here = with_anchor(AUTHORITIES, tmp_path_factory.mktemp("ca"))
     monkeypatch.setattr(f"{__name__}.AUTHORITIES", here)
 
 

@@ -1,7 +1,6 @@
 """OIDC settings, bundles, check.py and login.py with the token formats of real providers."""
 
 import ssl
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -35,7 +34,7 @@ from tests.unit.roles.clients.oauth_support import (
 )
 from tests.unit.roles.kafka.settings_support import PROVIDER, load, staff
 from tests.unit.roles.tls.external_ca_support import _plain
-from tests.unit.tls_support import YEAR
+from tests.unit.tls_support import YEAR, with_anchor
 
 __all__ = ["cluster", "provider"]
 FILES = ["client.properties", "librdkafka.properties"]
@@ -49,7 +48,7 @@ def declared(**changes):
 def issued(cluster, parent, listener, name="billing", renew=False):
     """Return the bundle that `strongbox clients` writes, for a broker that does not exist."""
     authorities, keyring = cluster
-    issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
+    issuer = ClientCertIssuer(with_anchor(authorities, parent), keyring, YEAR, NOW)
     login = build_oauth_client_config(
         load(kafka_listeners={"STAFF": listener}).client_listeners[1], name
     )

@@ -98,7 +98,7 @@ def test_checks_that_need_a_setting_are_listed_as_switched_off(tmp_path, monkeyp
     looked = dict.fromkeys(expected, HostInspection(problem="it is down"))
     answers = evaluate.evaluate_all_checks(expected, looked, NOW)
     off = {line for it in answers if it.outcome is CheckOutcome.OFF for line in it.evidence}
-    assert {"evidence_scanner is not set", "access_acls is not set"} <= off
+    assert "evidence_scanner is not set" in off
     report = VerificationReport.from_results("payments", expected, looked, answers, NOW)
     ids = [item["id"] for item in json.loads(report.as_json())["switched_off"]]
-    assert ids.count("service.libraries") == ids.count("access.declared") == 1
+    assert ids.count("service.libraries") == 1
