@@ -367,12 +367,14 @@ class TopicResult(NamedTuple):
     :ivar place: the offsets from which Connect workers resume mirroring the topic.
     :ivar unmirrored: the number of messages that the target lacks, if known.
     :ivar last_mirrored: the time of the target's last message, if the source is unreachable.
+    :ivar target_end: the sum of the target's end offsets, for which `place` is right.
     """
 
     line: str
     place: Sequence[object] = ()
     unmirrored: int | None = None
     last_mirrored: str | None = None
+    target_end: int = 0
 
 
 def set_resume_offsets(
@@ -388,6 +390,7 @@ def set_resume_offsets(
         them.
     :raises CliError: if the target has messages that the source lacks.
     """
+    target_ends = {item.number: item.end for item in target.fetch_offset_ranges(topic)}
     lag, diverged = find_unmirrored_ranges(topic, source, target)
     if diverged:
         raise CliError(
@@ -395,7 +398,6 @@ def set_resume_offsets(
             f"MirrorMaker from {target.name} to {source.name} until they are copied, then run "
             "--resume again (see `strongbox help disaster-recovery`)"
         )
-    target_ends = {item.number: item.end for item in target.fetch_offset_ranges(topic)}
     offsets_topic = f"mm2-offsets.{source.name}.internal"
     # A rebuilt cluster has neither messages nor an offsets topic.
     if not by_workers and (any(target_ends.values()) or target.list_partitions(offsets_topic)):
@@ -412,6 +414,7 @@ def set_resume_offsets(
         f"{topic}: {target.name} will receive {_count_unmirrored_messages(topic, source, lag)} "
         "remaining messages, and all new ones",
         [_make_connect_rest_offset(source.name, topic, item) for item in lag if by_workers],
+        target_end=sum(target_ends.values()),
     )
 
 
@@ -514,19 +517,21 @@ def report_lag_or_set_offsets(
             is_source_down=source.name in down, resume=resume, by_workers=bool(offsets_file)
         )
         offsets: list[object] = []
+        ends: dict[str, int] = {}
         topic_failures: list[str] = []
         for topic, result in _run_on_topics(action, topics[source.name], source, target):
             if isinstance(result, _TopicFailure):
                 topic_failures.append(result.message)
                 continue
             offsets += result.place
+            ends[topic] = result.target_end
             described.append(_describe_result(topic, source, target, result))
             if not as_json:
                 yield result.line
         failures += topic_failures
         # With incomplete offsets, the workers would copy the other topics from the beginning.
         if offsets_file and not topic_failures:
-            command = _prepare_worker_resume(Path(offsets_file), offsets, start_command)
+            command = _prepare_worker_resume(Path(offsets_file), offsets, ends, start_command)
             yield f"to resume the workers of {target.name} from these offsets, run: {command}"
     if as_json:
         yield json.dumps(described, indent=2)
@@ -590,19 +595,21 @@ def _describe_result(
     }
 
 
-def _prepare_worker_resume(file: Path, offsets: Sequence[object], start_command: str) -> str:
+def _prepare_worker_resume(
+    file: Path, offsets: Sequence[object], ends: Mapping[str, int], start_command: str
+) -> str:
     """Write the offsets for Connect workers, and return the command that resumes from them."""
     if not offsets:
         return start_command
-    _write_offsets_file(file, offsets)
+    _write_offsets_file(file, {"offsets": offsets, "target_ends": ends})
     command = f"{start_command} --data {shlex.quote(f'connectors_offsets={file.parent}')}"
     return rewrite_data_as_flags(command) if command.startswith("strongbox") else command
 
 
-def _write_offsets_file(file: Path, offsets: Sequence[object]) -> None:
+def _write_offsets_file(file: Path, content: Mapping[str, object]) -> None:
     try:
         file.parent.mkdir(exist_ok=True)
-        atomic_write.write_atomically(file, json.dumps({"offsets": offsets}).encode())
+        atomic_write.write_atomically(file, json.dumps(content).encode())
     except OSError as error:
         raise CliError(
             f"{file} cannot be written: {error.strerror}; make its directory writable, then run "

@@ -105,8 +105,8 @@ def test_plan_prints_the_entries_that_keep_connectors(inventory, pyinfra, worker
 @pytest.mark.parametrize(
     ("reply", "code", "message"),
     [
-        (answer([]), 0, "+ connector mirror-east"),
-        (answer(["orders"]), 1, "mirror-east would skip or repeat messages"),
+        (answer({}), 0, "+ connector mirror-east"),
+        (answer({"orders": 1}), 1, "mirror-east would skip or repeat messages"),
         (problem("orders-0 has no leader"), 1, "the mirrored topics could not be read"),
     ],
 )

@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_offset
+from strongbox.cli.mirror_progress import ClusterClient, PartitionRange, _make_connect_rest_offset
 from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.protocol.any_server_query import ServerConnection
@@ -213,7 +213,7 @@ def test_property_without_a_definition_in_the_validation_response_is_no_error(
 def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
     declared: Declared, broker: Broker, libs: Path, tmp_path: Path
 ) -> None:
-    def list_written(*patterns: str) -> list[str]:
+    def list_written(*patterns: str) -> dict[str, int]:
         connection = ServerConnection((broker.address,))
         return call_locally(host_call(list_written_topics, connection, patterns))
 
@@ -244,7 +244,7 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
         group = {"group.id": "billing", "auto.offset.reset": "earliest"}
         assert len(read(other.address, 100, **group)) == 100
         assert declared.compare(connectors=wanted).former_topics["mirror-other"] == ""
-        assert list_written("orders") == []
+        assert list_written("orders") == {}
         assert declared.change(connectors=wanted) == ""
         assert declared.compare(connectors=wanted).former_topics == {}
         copied = read(broker.address, 100, **(group | {"group.id": "nobody"}))
@@ -259,7 +259,11 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
         until(lambda: position() > 0, "where the group is")
         declared.change()
         offsets = wanted["mirror-other"]["offsets.storage.topic"]
-        until(lambda: list_written("ord*", offsets) == ["orders", offsets], "the stored offsets")
+        until(lambda: {*list_written("ord*", offsets)} == {"orders", offsets}, "the stored offsets")
+        # `strongbox mirror --resume` and the check of its file see the same end offsets.
+        here = ClusterClient("here", {"bootstrap.servers": broker.address})
+        ends = {"orders": sum(part.end for part in here.fetch_offset_ranges("orders"))}
+        assert list_written("orders") == ends
 
         # The offsets from `strongbox mirror --resume` override those that the workers have stored,
         # also for a partition that is mirrored from its beginning.
@@ -268,11 +272,17 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
         producer.flush()
         rest_of = PartitionRange(0, 51, 52), PartitionRange(1, 0, 50)
         place = {
-            "offsets": [_make_connect_rest_offset("other", "orders", part) for part in rest_of]
+            "offsets": [_make_connect_rest_offset("other", "orders", part) for part in rest_of],
+            "target_ends": ends,
         }
         assert declared.change(connectors=wanted, places={"mirror-other": place}) == ""
         again = read(broker.address, 51, **(group | {"group.id": "nobody"}))
         assert sorted(map(int, again)) == [*range(1, 100, 2), 102]
+
+        # The offsets of a topic outlive its removal from the mirror.
+        without = {name: config | {"topics": "others"} for name, config in wanted.items()}
+        assert declared.change(connectors=without) == ""
+        assert declared.compare(connectors=wanted).stored_topics == {"mirror-other": ["orders"]}
         declared.change()
 
 

@@ -54,7 +54,7 @@ def apply_declared_connectors(
     refused = diff.refused or once_per_run(
         "starts of mirrors",
         lambda: find_unsafe_mirror_starts(
-            declared.mirrors, diff.former_topics, partial(query_written_topics, brokers)
+            declared.mirrors, declared.places, diff, partial(query_written_topics, brokers)
         ),
     )
     if refused:

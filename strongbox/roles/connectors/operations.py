@@ -206,8 +206,8 @@ def query_connector_diff(
 
 def query_written_topics(
     brokers: Mapping[str, ServerConnection], patterns: Sequence[str]
-) -> list[str]:
-    """Have the first broker that answers list the matching topics that have ever had a record."""
+) -> dict[str, int]:
+    """Have the first broker that answers run `list_written_topics`."""
     reason = "there is no broker"
     for name, connection in brokers.items():
         try:

@@ -159,14 +159,14 @@ def plan_connector_steps(
 def find_former_topics(
     found: Mapping[str, ObservedConnector], wanted: DesiredConnectors
 ) -> dict[str, str]:
-    """Return the present property ``topics`` of each connector that gets another one, and no
-    imported offsets. It is empty for a new connector.
+    """Return the present property ``topics`` of each connector that gets another one. It is empty
+    for a connector that is new, or starts anew from imported offsets.
     """
     former = {}
     for name, config in wanted.connectors.items():
         connector = found.get(name)
-        if name in wanted.places and (connector is None or connector.state == STOPPED):
-            continue
+        if name in wanted.places and connector and connector.state == STOPPED:
+            connector = None
         topics = connector.config.get("topics", "") if connector else ""
         if topics != config.get("topics", ""):
             former[name] = topics

@@ -20,7 +20,7 @@ def resume(monkeypatch, tmp_path):
             raise CliError("diverged: west has other messages")
         if topic == "denied":
             raise KafkaException(KafkaError(KafkaError.TOPIC_AUTHORIZATION_FAILED))
-        return TopicResult(f"{topic}: resumed", [topic])
+        return TopicResult(f"{topic}: resumed", [topic], target_end=len(topic))
 
     monkeypatch.setattr(mirror_progress, "set_resume_offsets", set_offsets)
     monkeypatch.setattr(ClusterClient, "find_connection_error", lambda _: "")
@@ -39,7 +39,7 @@ def test_workers_resume_from_the_offsets_of_all_topics(resume, tmp_path):
     assert lines == ["orders: resumed", "bills: resumed"]
     assert last.endswith(f"connectors.py --data connectors_offsets={tmp_path}/offsets")
     written = json.loads((tmp_path / "offsets/mirror.json").read_text())
-    assert written == {"offsets": ["orders", "bills"]}
+    assert written == {"offsets": ["orders", "bills"], "target_ends": {"orders": 6, "bills": 5}}
 
 
 def test_workers_need_no_offsets_without_topics(resume, tmp_path):

@@ -53,6 +53,7 @@ _STARTS_S, _POLL_S = 180.0, 0.5
 # still shows as failed.
 _STEADY_S, _FAILS_S = 4.0, 10.0
 _ALL = "/connectors?expand=info&expand=status"
+_MIRROR_CLASS = ".MirrorSourceConnector"
 
 
 Result = TypeVar("Result")
@@ -69,6 +70,7 @@ class ConnectorDiff:
     :param unchanged: the number of connectors whose configuration is as declared.
     :param pending: the *changes* as values.
     :param former_topics: see `find_former_topics`.
+    :param stored_topics: for each mirror with former topics, the topics that it has offsets for.
     """
 
     changes: list[str]
@@ -78,6 +80,7 @@ class ConnectorDiff:
     unchanged: int
     pending: Sequence[Change] = field(default=(), compare=False)
     former_topics: Mapping[str, str] = field(default_factory=dict, compare=False)
+    stored_topics: Mapping[str, Sequence[str]] = field(default_factory=dict, compare=False)
 
 
 @dataclass(frozen=True)
@@ -173,6 +176,7 @@ def diff_connectors(
     for name in not_running:
         text = f"wait for {name}: the connector or a task is not running"
         pending.append(Change(text, depends_on_run=True))
+    former_topics = find_former_topics(observed, wanted)
     return ConnectorDiff(
         changes=list_unmarked_lines(pending),
         pending=pending,
@@ -189,7 +193,12 @@ def diff_connectors(
             for does, name in steps
             if does == "delete"
         },
-        former_topics=find_former_topics(observed, wanted),
+        former_topics=former_topics,
+        stored_topics={
+            name: _fetch_stored_topics(rest, name)
+            for name, topics in former_topics.items()
+            if topics and observed[name].config["connector.class"].endswith(_MIRROR_CLASS)
+        },
         paused=sorted(
             name
             for name in wanted.connectors
@@ -198,6 +207,11 @@ def diff_connectors(
         ),
         unchanged=len(wanted.connectors) - len(changed),
     )
+
+
+def _fetch_stored_topics(rest: RetryingRestClient, mirror: str) -> list[str]:
+    offsets = rest("GET", f"{connector_rest_path(mirror)}/offsets")["offsets"]
+    return sorted({item["partition"]["topic"] for item in offsets})
 
 
 def _mask_config(rest: RetryingRestClient, config: Mapping[str, str]) -> dict[str, str]:
@@ -239,7 +253,7 @@ def apply_connector_step(
             new = {"name": step.name, "config": wanted.connectors[step.name]}
             rest("POST", "/connectors", {**new, "initial_state": STOPPED})
         elif step.does == "place":
-            rest("PATCH", f"{path}/offsets", wanted.places[step.name])
+            rest("PATCH", f"{path}/offsets", {"offsets": wanted.places[step.name]["offsets"]})
             rest("PUT", f"{path}/resume")
         elif step.does == "restart":
             rest("POST", f"{path}/restart?includeTasks=true&onlyFailed=true")

@@ -15,8 +15,8 @@ from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.partition_offsets import LATEST, fetch_partition_offsets
 
 
-def list_written_topics(connection: ServerConnection, patterns: Sequence[str]) -> list[str]:
-    """Return the topics with an end offset above 0, even if their records have expired.
+def list_written_topics(connection: ServerConnection, patterns: Sequence[str]) -> dict[str, int]:
+    """Return the sum of the end offsets of each topic that has had a record, even an expired one.
 
     :param patterns: topic names, or prefixes followed by ``*``.
     :raises CallError: if a partition's leader does not answer.
@@ -31,4 +31,8 @@ def list_written_topics(connection: ServerConnection, patterns: Sequence[str]) -
         (ends,) = fetch_partition_offsets(connection, metadata, partitions, LATEST)
     except (OSError, ProtocolError) as error:
         raise CallError(str(error)) from None
-    return sorted({topic for (topic, _), end in ends.items() if end > 0})
+    sums: dict[str, int] = {}
+    for (topic, _), end in ends.items():
+        if end > 0:
+            sums[topic] = sums.get(topic, 0) + end
+    return sums
