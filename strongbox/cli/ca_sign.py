@@ -38,7 +38,7 @@ from strongbox.roles.tls.pki.trusted_records import TrustedRecords
     help="Trust the CA directory as it is, in place of a trust anchor of which no copy is left.",
 )
 def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
-    """Accept manual changes to the CA directory, or convert an older one.
+    """Accept manual changes, or convert an older CA directory.
 
     Run it after an upgrade of strongbox, after adding or removing an external root, after adding a
     CA to a listener's issuers, after removing a writer's key, and after a merge conflict in the

@@ -117,7 +117,12 @@ def test_undeclared_dynamic_settings_are_reported_with_commands_that_remove_them
 
     throttle = "leader.replication.throttled.rate"
     alter("--entity-default", "--add-config", "log.retention.ms=7200000")
-    alter("--entity-name", "1", "--add-config", f"plugin.token=CANARY,{throttle}=1000000000")
+    # kafka-cli takes a secret only from a file.
+    file = "/srv/strongbox/kafka/tmp/secret"
+    properties = f"plugin.token=CANARY\n{throttle}=1000000000\n"
+    cluster.ssh("kafka1", f"install -o kafka -m 600 /dev/stdin {file}", stdin=properties)
+    alter("--entity-name", "1", "--add-config-file", file)
+    cluster.ssh("kafka1", f"rm {file}")
     expected = [
         "log.retention.ms=7200000 was set at run time for all brokers",
         "plugin.token was set at run time for broker 1",

@@ -1,7 +1,7 @@
 """Has a release write a cluster folder: python -m tests.data.formats.make FORMAT COMMIT
 
 The folder gets CAs, three bundles and a message from that release's own commands and library. Its
-writer of host events adds an audit log. See tests/unit/migrations/test_formats.py for the reports.
+writer of host events adds an audit log. See tests/fake/test_formats.py for the reports.
 """
 
 import os

@@ -145,6 +145,8 @@ def pages(tmp_path, monkeypatch):
     for name, text in PAGES.items():
         (tmp_path / f"{name}.md").write_text(text)
     monkeypatch.setattr(manual, "_MANUAL", tmp_path)
+    monkeypatch.setattr(manual, "_CHANGELOG", tmp_path / "changelog.txt")
+    manual._CHANGELOG.write_text("# Changelog\n")
 
 
 @pytest.mark.parametrize(

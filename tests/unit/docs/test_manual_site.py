@@ -68,7 +68,7 @@ def test_every_page_is_in_the_navigation_once():
 
 
 def test_each_page_alias_leads_to_exactly_one_page():
-    assert {f"{page}.md" for page in PAGE_ALIASES} <= {*PAGES}
+    assert {f"{page}.md" for page in PAGE_ALIASES} <= {*PAGES, "changelog.md"}
     names = " ".join(PAGE_ALIASES.values()).split()
     assert len(names) == len({*names} - {page.removesuffix(".md") for page in PAGES})
 

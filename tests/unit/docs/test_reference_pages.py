@@ -45,7 +45,8 @@ def test_pages_that_the_code_names_exist():
     for path in (PROJECT / "strongbox").rglob("*.py"):
         for name in re.findall(r"`strongbox\s+help\s+([a-z][a-z-]*)`", path.read_text()):
             page = next((it for it, text in PAGE_ALIASES.items() if name in text.split()), name)
-            assert (PROJECT / f"docs/{page}.md").exists(), f"{path}: {name}"
+            file = "CHANGELOG.md" if page == "changelog" else f"docs/{page}.md"
+            assert (PROJECT / file).exists(), f"{path}: {name}"
 
 
 def test_every_setting_has_a_description():

@@ -158,4 +158,6 @@ def test_masking_changes_no_setting_in_the_files_that_roles_write(kind):
     for content in files:
         before, after = content.splitlines(), mask_config_secrets(content).splitlines()
         changed = [old for old, new in zip(before, after, strict=True) if old != new]
-        assert all(line.startswith((b"#", b"ExecStartPre=")) for line in changed), changed
+        # The last is kafka-cli's pattern of the arguments that it refuses.
+        no_settings = (b"#", b"ExecStartPre=", b"printf '%s")
+        assert all(line.startswith(no_settings) for line in changed), changed

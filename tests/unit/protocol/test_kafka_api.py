@@ -109,7 +109,9 @@ def test_an_error_code_is_explained(code, message, meaning):
 
 def test_every_response_parser_has_a_recorded_response():
     of_takeovers = {"CREATE_TOPICS_5", "DELETE_TOPICS_4"}  # the lab's takeover tests send these
-    assert {name for of in RECORDED.values() for name in of} == READ.keys() - of_takeovers
+    of_workers = {"DESCRIBE_GROUPS"}  # and tests/machine/test_connect.py this one
+    recorded = {name for of in RECORDED.values() for name in of}
+    assert recorded == READ.keys() - of_takeovers - of_workers
 
 
 @pytest.mark.parametrize(("name", "answer"), ANSWERS)

@@ -9,6 +9,7 @@ import pytest
 from strongbox.engine._call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.protocol import kafka_api
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import QuorumReplica
 from strongbox.roles.tls.pki.keystores import StoreType
@@ -156,7 +157,9 @@ def test_controller_is_added_as_a_voter_after_its_stale_directory_id_is_removed(
         asked.append(frame)
         return bytes(4 + 1 + 4 + 2 + 1 + 1)
 
-    question = {"node": 1002, "own": "c2:9096", "listeners": [["CONTROLLER", 9096]]}
+    question = quorum_admin.QuorumClient(
+        ServerConnection(()), 1002, "c2:9096", listeners=[("CONTROLLER", 9096)]
+    )
     for voters in ([leader], [leader, old]):
         quorum_admin.add_local_controller_as_voter(
             question, kafka_api.ObservedQuorum(1001, voters, [new]), ask

@@ -226,7 +226,7 @@ def test_query_is_retried_while_the_broker_has_no_cluster_metadata(
         return reply
 
     monkeypatch.setattr(reconcile, "query_any_server", answer)
-    reconcile.reconcile_access({}, DesiredAccess())
+    reconcile.reconcile_access(BROKERS, DesiredAccess())
     assert next(answers, None) is None
 
 
@@ -258,6 +258,7 @@ class Kafka:
 
 
 CREATE_ACLS = 30
+BROKERS = ServerConnection(())
 
 
 def of_acls(*codes: int) -> bytes:
@@ -294,7 +295,7 @@ def test_acl_creation_is_retried_until_kafka_lists_the_acls(
         return of_acls(0)
 
     kafka.answers[CREATE_ACLS] = closed
-    reconcile.reconcile_access({}, wanted)
+    reconcile.reconcile_access(BROKERS, wanted)
     assert kafka.asked == [CREATE_ACLS] * 3
 
 
@@ -305,7 +306,7 @@ def test_acl_that_is_not_listed_within_a_minute_fails_the_run(
     kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
     with pytest.raises(ValueError, match=re.escape(f"a minute: + billing: Read topic a{why}")):
-        reconcile.reconcile_access({}, DesiredAccess(acls=frozenset({right("a")})))
+        reconcile.reconcile_access(BROKERS, DesiredAccess(acls=frozenset({right("a")})))
 
 
 CREATE_TOPICS = 19
@@ -362,11 +363,11 @@ def test_topic_creation_waits_for_the_controller_mutation_quota(
         return of_topics(0, b=0)
 
     kafka.answers[CREATE_TOPICS] = some
-    assert reconcile.diff_access({}, wanted).refused == []
+    assert reconcile.diff_access(BROKERS, wanted).refused == []
     assert (kafka.asked, kafka.now) == ([CREATE_TOPICS], 0)
     kafka.found = ObservedAccess(controller="c")
     kafka.answers[CREATE_TOPICS] = some
-    reconcile.reconcile_access({}, wanted)
+    reconcile.reconcile_access(BROKERS, wanted)
     assert kafka.asked == [CREATE_TOPICS] * 4
 
 
@@ -430,7 +431,7 @@ def test_nothing_is_deleted_after_acl_creation_fails(
     )
     kafka = Kafka(found, monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
-    reconcile.send_changes({}, found, plan_access_changes(found, wanted), dry=False)
+    reconcile.send_changes(BROKERS, found, plan_access_changes(found, wanted), dry=False)
     assert kafka.asked == [CREATE_ACLS]
 
 
@@ -472,7 +473,7 @@ def test_reconciliation_stops_when_the_run_lock_is_released(
 
         kafka.answers[CREATE_ACLS] = ended
         with pytest.raises(CallError, match="the run that started this change has ended"):
-            reconcile.reconcile_access({}, DesiredAccess(acls=frozenset({right("a")})), holder)
+            reconcile.reconcile_access(BROKERS, DesiredAccess(acls=frozenset({right("a")})), holder)
     assert kafka.asked == [CREATE_ACLS]
 
 

@@ -32,6 +32,7 @@ from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, k
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.roles.tls.pki.trust_anchor import TrustError
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.unit.roles.tls.keystores_support import Files, handshake
 from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster, with_anchor
@@ -349,7 +350,7 @@ def test_write_failure_at_any_step_leaves_a_complete_bundle_or_none(
             faulty = Faulty(patch, at, error)
             try:
                 make(parent, renew=existing)
-            except BundleError as refusal:
+            except (BundleError, TrustError) as refusal:
                 assert "No space left on device" in str(refusal)
             except Stop:
                 pass

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from strongbox.protocol import kafka_api, polling
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.moves import admin_client, executor, operations
@@ -175,7 +176,7 @@ def test_truncated_relay_reply_raises_an_error(monkeypatch: pytest.MonkeyPatch) 
     host = SimpleNamespace(name="kafka1", run_shell_command=lambda *_, **__: half)
     monkeypatch.setattr(operations, "inventory", SimpleNamespace(get_host=lambda _: host))
     relay = operations.make_kafka_request_relay(
-        "kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}'
+        "kafka1", ServerConnection(("kafka1:9093",), "internal.pem")
     )
     with pytest.raises(ProtocolError, match="kafka1 could not query the brokers: the reply is inc"):
         relay.send_requests({})

@@ -57,7 +57,7 @@ from tests.unit.roles.tls.external_ca_support import (
     store,
     wanted,
 )
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster, with_anchor
 
 OTHER_ROOT = signing_ca.root("Bank root 2", LONG_AGO)
 
@@ -489,9 +489,9 @@ def test_working_keystore_is_never_replaced_by_a_broken_one(what):
 
 def test_application_bundles_trust_the_external_root_and_operator_bundles_do_not(tmp_path):
     authorities, keyring = make_cluster()
-    authorities = replace(authorities, folder=tmp_path)
     (tmp_path / "external").mkdir()
     (tmp_path / "external" / "trusted.pem").write_bytes(pem(ROOT.root))
+    authorities = with_anchor(authorities, tmp_path)
     for operator in (False, True):
         made = client_bundle.create_bundle(
             tmp_path / "clients",

@@ -18,11 +18,14 @@ def effects(monkeypatch):
     for name in (
         "host",
         "ca_lifecycle",
+        "warn_of_destructive_change",
         "add_next_step",
         "_add_key_destruction_step",
         "_fetch_rotations_in_progress",
     ):
         monkeypatch.setattr(operations, name, getattr(effects, name))
+    monkeypatch.setattr(operations, "postpone_if_unattended", lambda _: False)
+    effects.host.data = {}
     return effects
 
 

@@ -26,7 +26,7 @@ from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.support.hosts.call_replies import answer
 from tests.unit.roles.kafka.operations_support import NAMES, Run
 from tests.unit.roles.tls.external_signer_support import request
-from tests.unit.tls_support import NOW, YEAR, make_authority, make_cluster
+from tests.unit.tls_support import NOW, YEAR, make_authority, make_cluster, with_anchor
 
 HOST = HostCertificates("kafka1", "payments", "kafka1", "java", TlsSettings(), "kafka", {})
 
@@ -77,7 +77,9 @@ def test_pending_truststore_write_counts_as_a_keystore_update(monkeypatch):
 
 
 @pytest.mark.parametrize(("age", "written"), [(0, ["-trust.pem"]), (2, ["-trust.pem", ".pem"])])
-def test_expired_certificate_is_reissued_together_with_the_truststore(monkeypatch, age, written):
+def test_expired_certificate_is_reissued_together_with_the_truststore(
+    tmp_path, monkeypatch, age, written
+):
     """:param age: in days, of a certificate that is valid for one day."""
     (authorities, keyring), spec = (
         make_cluster(),
@@ -94,7 +96,9 @@ def test_expired_certificate_is_reissued_together_with_the_truststore(monkeypatc
     generations = {
         spec.authority: (issuer, replace(successor, stage=cluster_cas.RotationStage.ANNOUNCED))
     }
-    authorities = replace(authorities, generations=generations)
+    authorities = with_anchor(
+        replace(authorities, generations=generations), tmp_path / "ca/payments"
+    )
     own, other = issuer.certificate, successor.certificate
     wanted = DesiredStore(spec, own, (own,), (other, own), YEAR, 0)
     seen = ObservedStore(True, (made.certificate,), spki_sha256(made.key), True, (own,))

@@ -11,19 +11,18 @@ import shutil
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import pkcs12
 from strongbox_messages import Decryptor, load_properties
 
-from strongbox.cli import main
 from strongbox.roles.access import revocation_list
 from strongbox.roles.evidence.stored_report_reader import load_stored_reports
-from strongbox.roles.tls.pki import ca_passphrase, revoked_certificates
+from strongbox.roles.tls.pki import revoked_certificates
+from tests.fake.conftest import ended, forked_run
 from tests.support.releases.upgrade_steps import edit_folder
 from tests.unit.ca_directory import WORDS, snapshot
 
-FORMATS = Path(__file__).parents[2] / "data/formats"
+FORMATS = Path(__file__).parents[1] / "data/formats"
 CA, ANCHOR, BUNDLE = Path("ca/payments"), Path("ca-trust/payments"), Path("clients/billing")
 
 
@@ -31,32 +30,35 @@ def since(first):
     return pytest.mark.parametrize("number", range(first, 10))
 
 
-def run(*words, code=0):
-    result = CliRunner().invoke(main, words, env={"STRONGBOX_CA_PASSPHRASE": WORDS})
-    assert result.exit_code == code, result.output
-    return result.output
+@pytest.fixture
+def run(ready, tmp_path):
+    def run(*words, code=0):
+        variables = {"STRONGBOX_CA_PASSPHRASE": WORDS}
+        result = forked_run(ready, tmp_path, ["strongbox", *words], variables, cwd=Path.cwd())
+        return ended(result, code)
 
-
-def run_on_cluster(command, code=0):
-    """The path is absolute, as pyinfra caches an inventory by its name."""
-    return run(*command.split(), "-i", str(Path.cwd() / "cluster.py"), code=code)
+    return run
 
 
 @pytest.fixture
-def folder(number, tmp_path, monkeypatch):
+def run_on_cluster(run):
+    return lambda command, code=0: run(*command.split(), "-i", "cluster.py", code=code)
+
+
+@pytest.fixture
+def folder(number, tmp_path, monkeypatch, run):
     """The format's folder, after the steps that come before its conversion."""
     copy = shutil.copytree(FORMATS / str(number) / "folder", tmp_path / "payments")
     for path in copy.rglob("*"):
         path.chmod(0o700 if path.is_dir() else 0o600)
     monkeypatch.chdir(copy)
-    monkeypatch.setattr(ca_passphrase, "_taken", {})
     edit_folder(copy)
     run("new", ".")
     return copy
 
 
 @since(1)
-def test_folder_needs_a_conversion_only_before_format_8(folder, number):
+def test_folder_needs_a_conversion_only_before_format_8(folder, number, run_on_cluster):
     before = snapshot(CA) | snapshot(ANCHOR)
     output = run_on_cluster("ca show --check", code=int(number < 8))
     assert ("strongbox ca sign" in output) == (number < 8)
@@ -66,7 +68,7 @@ def test_folder_needs_a_conversion_only_before_format_8(folder, number):
 
 
 @since(1)
-def test_converted_folder_keeps_its_cas_and_renews_its_bundles(folder):
+def test_converted_folder_keeps_its_cas_and_renews_its_bundles(folder, run_on_cluster):
     cas = {path: path.read_bytes() for path in CA.glob("*-g1.*")}
     run_on_cluster("ca sign --yes")
     run_on_cluster("ca show --check")
@@ -76,7 +78,7 @@ def test_converted_folder_keeps_its_cas_and_renews_its_bundles(folder):
 
 
 @since(7)
-def test_revocations_count_before_and_after_the_conversion(folder):
+def test_revocations_count_before_and_after_the_conversion(folder, run_on_cluster):
     for _ in range(2):
         assert revocation_list.load(CA, ANCHOR).principals == {"shop"}
         (entry,) = revoked_certificates.list_known_revocations(CA, ANCHOR)
@@ -86,7 +88,7 @@ def test_revocations_count_before_and_after_the_conversion(folder):
 
 
 @since(1)
-def test_bundle_opens_and_shares_its_cas_with_a_new_one(folder):
+def test_bundle_opens_and_shares_its_cas_with_a_new_one(folder, run_on_cluster):
     run_on_cluster("ca sign --yes")
     run_on_cluster("clients issue new")
     password = (BUNDLE / "password").read_bytes().strip()
@@ -102,7 +104,7 @@ def test_bundle_opens_and_shares_its_cas_with_a_new_one(folder):
 
 
 @since(2)
-def test_message_opens_with_the_bundle_of_its_release_and_with_a_renewed_one(folder):
+def test_message_opens_with_its_own_bundle_and_with_a_renewed_one(folder, run_on_cluster):
     run_on_cluster("ca sign --yes")
     for _ in range(2):
         settings = BUNDLE / "messages.properties"
@@ -130,7 +132,7 @@ def test_report_opens_whole(number, tmp_path):
 
 
 @since(4)
-def test_audit_log_is_searched_and_its_chain_is_intact(number):
+def test_audit_log_is_searched_and_its_chain_is_intact(number, run):
     folder = FORMATS / str(number) / "audit" if number > 4 else FORMATS.with_name("audit")
     (file,) = folder.glob("*.jsonl")
     lines = file.read_text().splitlines()
