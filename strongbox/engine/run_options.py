@@ -119,7 +119,7 @@ def require_on_command_line(setting: str) -> None:
 def require_all_hosts(reason: str) -> None:
     """Raise SessionError if the run skips a host.
 
-    For an operator's own or copied deploy, which has no ``NEEDS`` that would refuse this earlier.
+    For a deploy that another file includes, as its ``NEEDS`` then do not refuse this earlier.
     """
     if absent := ", ".join(sorted(get_run_options().absent)):
         raise SessionError(

@@ -386,12 +386,3 @@ def test_new_on_premises_project_lacks_only_custody_recipients(ready, tmp_path, 
     (line,) = result.stderr.splitlines()
     assert "custody_recipients: is empty, so nobody could unlock the volumes" in line
     assert line.partition(": custody")[0].count(",") == 5, "all six hosts"
-
-
-@pytest.mark.parametrize("names", [("tls_ca_days", "tls_ca_days"), ("tls_ca_days", "tls_ca_days")])
-def test_setting_on_the_command_line_conflicts_with_its_alias_in_the_inventory(
-    inventory, pyinfra, names
-):
-    inventory.all[names[0]] = 400
-    output = refused(pyinfra(inventory, SITE, "--dry", "--data", f"{names[1]}=500"))
-    assert output.count("tls_ca_days and its former name tls_ca_days are both given") == 1

@@ -2,7 +2,6 @@
 
 import datetime
 import json
-import shutil
 import time
 from dataclasses import replace
 
@@ -106,32 +105,23 @@ def test_verify_says_that_it_skips_no_host(inventory, pyinfra, tmp_path):
         assert ("a verification skips no host" in result.stderr) == is_warned
 
 
-@pytest.mark.parametrize("copied", [False, True])
-def test_site_needs_all_hosts_during_a_migration(inventory, pyinfra, tmp_path, copied):
+def test_site_needs_all_hosts_during_a_migration(inventory, pyinfra):
     archive = {key: it for key, it in inventory.data("kafka1").items() if "archive" in key}
     controller = {"controller_id": 9, "common_hostname": "c1.fake.test", **archive}
     inventory.groups["controllers"] = [("@fake/c1", controller)]
-    released = PROJECT / "tests/data/released/deploys/site.py"
-    deploy = str(shutil.copy(released, tmp_path / "ours.py")) if copied else "deploys/site.py"
+    deploy = "deploys/site.py"
     ended(pyinfra(inventory, deploy, "-y", *skip("zk1")), 1, "during a migration or takeover")
 
 
 @pytest.mark.parametrize("name", ["rotate_volume_keys", "erase_volumes", "ebs", "ebs_reencrypt"])
-def test_copied_deploy_that_needs_all_hosts_refuses_skip_hosts(cluster, name):
-    code = (PROJECT / f"tests/data/released/deploys/{name}.py").read_text()
+def test_included_deploy_that_needs_all_hosts_refuses_skip_hosts(cluster, name):
+    code = f"from pyinfra import local\nlocal.include('{PROJECT}/deploys/{name}.py')\n"
     ended(cluster.run("-y", *skip("kafka1"), deploy=code), 1, "needs all hosts", "@fake/kafka1")
 
 
-#: `ROLL`, with the opening lines of the deploys that earlier releases copied into each folder.
-COPIED_ROLL = "from pyinfra import state\nfrom roles.common.session import begin\nbegin()\n" + (
-    ROLL.replace("begin_deploy(),", "state.strongbox_cluster,")
-)
-
-
-@pytest.mark.parametrize("deploy", [ROLL, COPIED_ROLL], ids=["current", "copied"])
-def test_skip_hosts_is_refused_on_a_first_installation(cluster, deploy):
+def test_skip_hosts_is_refused_on_a_first_installation(cluster):
     cluster.state["new"] = True
-    result = cluster.run("-y", *skip("kafka1"), deploy=deploy)
+    result = cluster.run("-y", *skip("kafka1"), deploy=ROLL)
     ended(result, 1, "a first installation needs all hosts")
     assert cluster.state["events"] == []
 
@@ -142,10 +132,9 @@ def test_restart_check_counts_a_skipped_broker_as_down_even_if_it_is_in_sync(clu
     assert cluster.rounds() == []
 
 
-@pytest.mark.parametrize("deploy", [ROLL, COPIED_ROLL], ids=["current", "copied"])
-def test_brokers_that_share_no_partition_with_the_skipped_one_restart(cluster, deploy):
+def test_brokers_that_share_no_partition_with_the_skipped_one_restart(cluster):
     cluster.state["outdated"] = ["kafka1", "kafka4"]
-    output = ended(cluster.run("-y", *skip("kafka1"), deploy=deploy), 0, "counted as down")
+    output = ended(cluster.run("-y", *skip("kafka1"), deploy=ROLL), 0, "counted as down")
     assert cluster.rounds() == [[4]]
     *_, heading, step = output.splitlines()
     assert heading == "to do next:"

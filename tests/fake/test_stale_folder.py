@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from strongbox.cli.deploy_catalog import list_packaged_deploys
-from tests.fake.conftest import PROJECT, ended
+from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded, _pem
 from tests.support.pki.signing_ca import DAY
 from tests.unit.tls_support import make_cluster
@@ -37,12 +37,6 @@ def test_every_deploy_refuses_a_stale_folder_and_advises_git_pull(name, recorded
     data = [word for item in SETTINGS.get(name, ()) for word in ("--data", item)]
     result = pyinfra(recorded.inventory, f"deploys/{name.replace('-', '_')}.py", "-y", *data)
     ended(result, 1, PULL, "kafka3: ", "which is not in the CA directory", "Nothing was changed")
-
-
-@pytest.mark.parametrize("name", ["site", "rotate_certs", "rotate_volume_keys"])
-def test_deploy_copied_from_an_earlier_release_also_refuses_a_stale_folder(name, recorded, pyinfra):
-    copy = str(PROJECT / f"tests/data/released/deploys/{name}.py")
-    ended(pyinfra(recorded.inventory, copy, "-y"), 1, PULL)
 
 
 def test_host_outside_the_limit_still_reveals_a_stale_folder(recorded, pyinfra):

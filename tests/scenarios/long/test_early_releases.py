@@ -35,7 +35,7 @@ def test_upgrade_under_load(cluster, commit, tmp_path):
     install_with_clone(cluster, commit, tmp_path, "--brokers", "1", "--controllers", "1")
     commit_offsets(cluster)
     upgrade_folder(cluster)
-    restart_under_load(cluster, metrics_drop_host_sans=True)
+    restart_under_load(cluster)
     assert observe_clients(cluster) == cluster.state["clients"]
     _check_after_reboot(cluster)
 
@@ -45,7 +45,7 @@ def test_upgrade_the_first_release(cluster, tmp_path):
     size = ("--brokers", "2", "--zookeepers", "1")
     install_with_clone(cluster, "a2fed40", tmp_path, *size, has_access=False)
     upgrade_folder(cluster)
-    cluster.deploy("site", metrics_drop_host_sans=True)
+    cluster.deploy("site")
     cluster.deploy("access")
     cluster.check_ledger("with-its-bundle")
     _check_after_reboot(cluster)

@@ -1,7 +1,7 @@
 """Runs Python code that needs pyinfra's CLI, which monkey-patches the standard library.
 
-One process imports all current modules of strongbox, and forks for each piece of code. So each
-starts from the same state, in which no former name has been used.
+One process imports all modules of strongbox, and forks for each piece of code. So each
+starts from the same state.
 """
 
 import atexit

@@ -20,10 +20,6 @@ PROJECT = Path(__file__).resolve().parents[3]
 _VALUE = "…"
 # Texts that the specifications define, and that begin with the product's name.
 _NO_COMMANDS = {"message 1", "signed statement 1"}
-# These only name a command, although they look like an instruction.
-_MENTIONS = {
-    ("strongbox/compat/retired/roles_connect_rest_access.py", "revoke --lift"),
-}
 _BINARY = {".pyc", ".png"}
 # In backquotes; at the start of a line of code; or in a message, after a word that introduces it.
 _QUOTED = re.compile(r"(\b(?:[Rr]un|with|repeat)\s+)?`(?:[A-Z_]+=\S+ )*strongbox ([^`]+)`")
@@ -130,7 +126,7 @@ def test_every_printed_command_parses(texts):
     for name, text in texts:
         for line, is_whole in _find_commands(text):
             if line not in _NO_COMMANDS:
-                places[line, is_whole and (name, line) not in _MENTIONS].add(name)
+                places[line, is_whole].add(name)
     assert len(places) > 300
     problems = {it: _describe_problem(*it) for it in places}
     wrong = [f"{sorted(places[it])}: {it[0]}: {why}" for it, why in problems.items() if why]

@@ -7,11 +7,7 @@ import pytest
 from strongbox.runtime import deploys_on_command_line
 
 PROJECT = Path(__file__).parents[3]
-WITH_RULES = ("prove", "rotate_certs", "unlock", "verify")
-ALL, COPIED = (
-    sorted(path.stem for path in (PROJECT / folder).glob("*.py"))
-    for folder in ("deploys", "tests/data/released/deploys")
-)
+ALL = sorted(path.stem for path in (PROJECT / "deploys").glob("*.py"))
 
 
 @pytest.mark.parametrize("name", ALL)
@@ -21,13 +17,6 @@ def test_deploy_is_identified_by_module_name_and_by_a_file_that_calls_it(name):
         name
     ]
     assert deploys_on_command_line.identify_deploys([str(PROJECT / f"deploys/{name}.py")]) == [name]
-
-
-@pytest.mark.parametrize("name", COPIED)
-def test_copied_deploy_code_is_identified(name):
-    for folder in ("tests/data/released/deploys", "strongbox/deploys"):
-        known = deploys_on_command_line.identify_deploys([str(PROJECT / folder / f"{name}.py")])
-        assert known == ([name] if name in WITH_RULES else [""]), folder
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,6 @@ UUID = luks_uuid("payments", "kafka1.example", "main")
 
 
 def test_operator_unlocked_volume_is_not_in_fstab_or_crypttab() -> None:
-    """``controller`` is the former name of this value."""
     assert host("operator").settings == host().settings
     assert files.render_fstab_lines(host("operator")) == []
     assert files.render_crypttab_lines(host("operator"), {"main": False}) == []
