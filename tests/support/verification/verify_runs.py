@@ -14,8 +14,8 @@ from tests.support.cluster.lab_cluster import Cluster, Result
 from tests.support.verification.deviations import Deviation, restored, started_so
 
 VERIFY = "deploys/verify.py"
-# What `lab.load.prepare` allows the clients of tests, which no folder declares.
-_PREPARED_ACL = re.compile(r"- \S+: (Describe, Read, Write topic|Read group) \S+")
+# Undeclared ACLs of the tests' clients: those of demo, and those that `lab.load.prepare` creates.
+_PREPARED_ACL = re.compile(r"- demo: .*|- \S+: (Describe, Read, Write topic|Read group) \S+")
 
 
 def read_newest(cluster: Cluster, file: str = "report.json") -> str:
