@@ -126,6 +126,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.errors: LinesByOperation = defaultdict(dict)
         self.destructive_lines: set[str] = set()
         self.announced: set[tuple[str, str]] = set()
+        self.withheld: list[str] = []
         # Each host's error lines, for the run's final message.
         self.causes: dict[str, list[str]] = {}
         self.unreachable: set[str] = set()
@@ -163,6 +164,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         # The host in whose context the record was logged, if any.
         host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
         operation = _get_current_operation(host)
+        line = f"{name}: {text}" if name else text.removeprefix("--> ")
         if record.levelno >= logging.ERROR and host:
             # pyinfra does not name the host of a failed upload.
             self._store_host_error(record, operation, name or host.name, text)
@@ -173,11 +175,11 @@ class RunReporter(BaseStateCallback, logging.Handler):
         elif operation and name and not _is_inside_pyinfra_callback():
             self._store_step_line(record, operation, name, text)
         elif operation and self._may_hide_plan() and not state.is_executing:
-            return  # the execution logs it again
+            self.withheld.append(line)  # the execution logs it again
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
         elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
-            print_message(f"{name}: {text}" if name else text.removeprefix("--> "))
+            print_message(line)
 
     def _store_host_error(
         self, record: logging.LogRecord, operation: str, name: str, text: str
@@ -246,6 +248,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
         if self._may_hide_plan() and not _approval.is_plan_refused():
             self._hide_plan()
         else:
+            for line in self.withheld:  # no execution follows
+                print_message(line)
             self._print_plan()
         if hasattr(state, "strongbox_cluster"):
             _approval_token.print_token_or_require_approval()

@@ -56,13 +56,14 @@ def test_takeover_keeps_acls_while_the_old_brokers_run(tmp_path, phase):
     assert list_removals(declared) == ([] if phase < TakeoverPhase.ALONE else [READ])
 
 
-def test_plan_prints_the_entry_that_keeps_an_acl(inventory, pyinfra):
+@pytest.mark.parametrize(("option", "code"), [("--dry", 0), ("-y", 1)])
+def test_plan_prints_the_entry_that_keeps_an_acl(inventory, pyinfra, option, code):
     inventory.everywhere(access_acls={"shop": {"produces": ["bills"]}})
     group = READ._replace(kind="GROUP", name="it's --data skip_hosts=a")
     access_support.answer(
         inventory, changes=["- shop: Read topic orders"], removed_acls=[READ, group]
     )
-    output = ended(pyinfra(inventory, "deploys/access.py", "--dry"), 0)
+    output = ended(pyinfra(inventory, "deploys/access.py", option), code)
     may = [f"Read group {group.name}", "Read topic orders"]
     assert read_declaration(output, "access_acls") == {"shop": {"produces": ["bills"], "may": may}}
 

@@ -20,7 +20,7 @@ def describe_how_to_keep_acls(acls: Collection[Acl], declared: Mapping[str, Prin
     if entries := build_acl_entries(acls, declared):
         lines += [
             "the plan removes ACLs that are not declared. To keep them, add or replace these "
-            "entries:",
+            "entries in your present declaration:",
             format_declaration("access_acls", entries),
         ]
     others = format_acls(acl for acl in acls if not _is_declarable(acl))

@@ -294,9 +294,9 @@ def _validate_quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str,
 
 def _validate_access_complete_values(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
-        if name == "acls":
+        if name in ("acls", "rights"):
             raise ValueError(
-                'remove "acls", as undeclared ACLs are now always removed, after your approval'
+                f'remove "{name}", as undeclared ACLs are now always removed, after your approval'
             )
         if name not in ("topics", "quotas"):
             raise ValueError(f"{name[:60]!r} is not one of topics, quotas")
@@ -345,7 +345,7 @@ class AccessSettings(RoleSettings):
     delete_topics: Names = Field(
         default=(),
         description="Topics to delete, with all their records. For one run: --data "
-        "access_delete_topics=NAME. In group_data, it applies to every run.",
+        "access_delete_topics=NAME. In group_data, it approves nothing.",
     )
 
     @model_validator(mode="after")

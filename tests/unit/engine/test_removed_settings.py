@@ -44,7 +44,7 @@ def test_renamed_key_of_a_provider_is_refused_with_its_successor():
 def test_renamed_value_is_refused_with_the_current_ones():
     assert "'machine', 'recovery', 'all' or 'due'" in refusal(volumes_rotate="volume")
     assert "'operator' or 'boot'" in refusal(volumes_unlock="controller")
-    assert "'rights'" in refusal(access_complete="rights")
+    assert 'remove "rights"' in refusal(access_complete="rights")
 
 
 def test_accepted_risk_matches_its_setting_through_its_last_day(tmp_path):
