@@ -139,7 +139,7 @@ def test_every_function_that_marks_a_change_has_a_row():
         if isinstance(node, ast.FunctionDef) and any(map(_marks_a_change, ast.walk(node)))
     }
     found -= {"report_change", "warn_of_destructive_change"}  # these only pass a change on
-    found -= {"sync_connectors"}  # an earlier release's form of deleted_connector
+    found -= {"check_old_authorizer"}  # see test_old_acls.py
     found -= {"_revoke"}  # see test_revoked_hosts.py
     found -= {"report_downgrade", "postpone_if_unattended"}  # see test_own_approval.py
     assert found == {kind.function for kind in KINDS.values()}

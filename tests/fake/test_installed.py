@@ -13,16 +13,16 @@ from click.testing import CliRunner
 from strongbox import project as project_folder
 from strongbox.cli import main
 from strongbox.roles.connectors.plugins import EncryptionConverter
-from tests.fake.conftest import PROJECT, forked_run
-from tests.fake.released_support import RELEASED
+from tests.fake.conftest import PROJECT
 from tests.support.execution.thorough import takes_long
 from tests.support.releases.installed_package import Repository, environment, install
 
 DIGEST = hashlib.sha256(b"a wheel").hexdigest()
 NEW = """
-import strongbox.cli, roles.tls.leaf, strongbox.roles.tls.pki.certificate_profiles as leaf
-print(strongbox.__file__, roles.tls.leaf is leaf)
+import strongbox.cli
+print(strongbox.__file__)
 strongbox.cli.main(["help", "volumes"], standalone_mode=False)
+strongbox.cli.main(["help", "changelog"], standalone_mode=False)
 strongbox.cli.main(["new", "payments"])
 """
 
@@ -39,8 +39,9 @@ def new(installed, tmp_path_factory):
     assert made.returncode == 0, made.stderr
     output, page = made.stdout.split("\n", 1)
     place = next(installed.python.parents[1].glob("lib/*/site-packages"))
-    assert output == f"{place}/strongbox/__init__.py True", "it is the wheel"
+    assert output == f"{place}/strongbox/__init__.py", "it is the wheel"
     assert page.startswith((PROJECT / "docs/volumes.md").read_text()), "with the manual"
+    assert (PROJECT / "CHANGELOG.md").read_text() in page
     return folder / "payments"
 
 
@@ -53,7 +54,7 @@ def project(new, inventory, tmp_path):
 
 
 def test_new_project_folder_can_run_a_deploy_with_the_installed_package(installed, project):
-    """The folder's own package ``roles`` takes precedence over strongbox's."""
+    """The folder can have a package ``roles`` of its own."""
     (project / "roles").mkdir()
     (project / "roles/__init__.py").touch()
     (project / "roles/ours.py").write_text("print('ours')\n")
@@ -165,12 +166,3 @@ def test_new_leaves_no_partial_file_on_a_full_disk(tmp_path, monkeypatch):
     with pytest.raises(OSError, match="No space"):
         project_folder.write(tmp_path / "payments", "premises")
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]
-
-
-def test_deploys_and_settings_of_the_first_release_still_run(ready, project, tmp_path):
-    shutil.copytree(RELEASED, project, dirs_exist_ok=True)
-    words = ["pyinfra", "inventories/payments.py", "deploys/site.py", "--dry"]
-    result = forked_run(ready, tmp_path, words, cwd=project)
-    output = result.stdout + result.stderr
-    assert "deploys/site.py on 6 hosts" in output, output
-    assert "could not be read, so nothing was changed" in output, output

@@ -109,7 +109,7 @@ def test_checkpoint_stays_until_the_printed_reset_which_reports_show(verify, rea
     [
         (RESET[:2], "needs hosts and a reason"),
         (RESET[2:], "needs hosts and a reason"),
-        ((*RESET[:3], "audit_reset_reason= "), "needs hosts and a reason"),
+        ((*RESET[:3], "audit_reset_reason= "), "audit_reset_reason has an empty value"),
         (("--data", "audit_reset=zk9", *RESET[2:]), "there is no host 'zk9'"),
         ((*RESET, "--limit", "@fake/zk2"), "or left out"),
         ((*RESET, "--dry"), "has no dry run"),

@@ -146,7 +146,7 @@ def depart(inventory, pyinfra, tmp_path):
                     "server_probe.probe_zookeeper": answer({}),
                 }
         (tmp_path / "step.py").write_text(script)
-        return pyinfra(inventory, str(tmp_path / "step.py"), *words)
+        return pyinfra(inventory, str(tmp_path / "step.py"), *words, approve=True)
 
     return run
 

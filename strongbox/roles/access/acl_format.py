@@ -222,12 +222,14 @@ def _list_value_changes(
         former = f"- {subject}: {name}={_format_value(current[name])}" if name in current else ""
         is_notable = _may_weaken_durability(name, current.get(name), new)
         if new is None:
-            changes.append(Change(former, "", name in shortening, is_notable))
+            changes.append(Change(former, is_destructive=name in shortening, is_notable=is_notable))
         else:
             text = f"+ {subject}: {name}={_format_value(new)}"
             if name in shortening and not former:
                 former = f"- {subject}: {name}={shortening[name]}, inherited from the brokers"
-            changes.append(Change(text, former, name in shortening, is_notable))
+            changes.append(
+                Change(text, former, is_destructive=name in shortening, is_notable=is_notable)
+            )
     return changes
 
 

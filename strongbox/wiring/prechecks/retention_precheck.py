@@ -39,9 +39,9 @@ def announce_lower_limits(here: HostContext) -> None:
 def _announce_deleted_logs(here: HostContext) -> None:
     node = here.service_role_input
     path = f"{node.layout.config}/log4j.properties"
-    state = get_path_states([path])[path]
+    state = get_path_states([path]).get(path)
     declared = [it.sha256 for it in here.service_role.files if isinstance(it, ManagedFile)]
-    if state.kind is not PathKind.FILE or state.sha256 in declared:
+    if state is None or state.kind is not PathKind.FILE or state.sha256 in declared:
         return
     current = _read_properties(path, log4j_redaction.ROTATION_PROPERTIES)
     if logs := node.log.describe_deleted_logs(current):
