@@ -58,7 +58,6 @@ def test_application_connects_with_its_own_key(server, ours, tmp_path, create, c
     (cas, keyring), address = server.cas, f"{NAME}:{server.ports['CLIENT']}"
     now = datetime.datetime.now(datetime.UTC)
     issuer = ClientCertIssuer(with_anchor(cas, tmp_path / "ca/cluster"), keyring, YEAR, now)
-    issuer.authorities.folder.mkdir(parents=True)
     client = BundleClient("billing", public_key=key)
     for renew in (False, True):
         (tmp_path / "billing/own.p12").unlink(missing_ok=True)

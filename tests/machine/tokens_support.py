@@ -90,7 +90,7 @@ class Running:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         issuer = client_bundle.ClientCertIssuer(
-            with_anchor(authorities, parent), keyring, YEAR, now
+            with_anchor(authorities, parent / "ca/cluster"), keyring, YEAR, now
         )
         (entrance,) = (it for it in self.node.settings.client_listeners if it.name == self.listener)
         client = client_bundle.BundleClient(

@@ -67,6 +67,7 @@ def make_cluster(now=NOW):
 
 def with_anchor(cas, folder):
     """Return the CAs as if they were in that folder, which gets their trust anchor."""
+    folder.mkdir(parents=True, exist_ok=True)
     moved = replace(cas, folder=folder)
     entries = trust_anchor.list_required_entries(moved, NOW)
     trust_anchor.write_anchor(trust_anchor.locate_anchor(folder, None), entries)

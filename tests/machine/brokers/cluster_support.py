@@ -111,7 +111,7 @@ class Running:
         )  # fmt: skip
         now = datetime.datetime.now(datetime.UTC)
         issuer = client_bundle.ClientCertIssuer(
-            with_anchor(authorities, parent), keyring, YEAR, now
+            with_anchor(authorities, parent / "ca/cluster"), keyring, YEAR, now
         )
         return client_bundle.create_bundle(
             parent, client, issuer, bootstrap=[self.at(listener)]

@@ -51,7 +51,9 @@ def test_listed_principal_produces_with_a_certificate_from_an_external_ca(
 ) -> None:
     authorities, keyring = broker.authorities
     now = datetime.datetime.now(datetime.UTC)
-    issuer = client_bundle.ClientCertIssuer(with_anchor(authorities, tmp_path), keyring, YEAR, now)
+    issuer = client_bundle.ClientCertIssuer(
+        with_anchor(authorities, tmp_path / "ca/cluster"), keyring, YEAR, now
+    )
     client = client_bundle.BundleClient("billing", listener="COMPANY", outside=True)
     topic = {"company": {"replicas": 2, "min.insync.replicas": 1}}
     rights = {"billing": {"produces": "company"}}
