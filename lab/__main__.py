@@ -382,6 +382,9 @@ def _demonstrate(lab: Lab, messages: int) -> list[str]:
     command = within(lab, [sys.executable, "-m", "lab.encrypted_message"])
     stored_bytes = int(_step("sending an end-to-end encrypted message", *command, quiet=True))
     _remove_acls(lab, "encrypted-demo")
+    say("applying the declared ACLs (deploys/access.py)")
+    # If an ACL was added by hand, this stops and says why, and the checks report it.
+    subprocess.run([*_PYINFRA, "deploys/access.py"], cwd=PROJECT, env=environment(), check=False)
     if not lab.key_policy.exists():
         write_key_policy(lab)
     say("running all checks (deploys/verify.py)")
