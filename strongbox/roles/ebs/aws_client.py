@@ -43,6 +43,7 @@ from strongbox.roles.ebs.aws_resource_types import (
     EbsSnapshot,
     Ec2Instance,
     KmsKeyState,
+    RecycledResource,
     ReencryptionStage,
     SnapshotPurpose,
     VolumeRef,
@@ -52,6 +53,7 @@ from strongbox.roles.ebs.aws_responses import (
     format_snapshot_description,
     group_by_volume_ref,
     parse_modification,
+    parse_recycled_resource,
     parse_snapshot,
     parse_tags,
     parse_volume,
@@ -78,8 +80,6 @@ _SETTLE_S = 60.0
 _NEVER_RETRIED = ("create_key",)
 # EC2 throttles requests without a page size sooner. Both are its limits for DescribeVolumes.
 _PAGE_SIZE, _MOST_FILTER_VALUES = 500, 200
-# What EC2 reports as the volume of a copied snapshot.
-_VOLUME_OF_COPIES = "vol-ffffffff"
 # JMESPath to the resources in each of EC2's Describe responses.
 _PATHS = {
     "volumes": "Volumes[]",
@@ -414,8 +414,28 @@ class EbsAwsClient:
         return [*map(parse_snapshot, found)]
 
     def list_unencrypted_snapshot_copies(self) -> list[EbsSnapshot]:
-        """Return this account's unencrypted copies of snapshots, which name no source volume."""
-        return [item for item in self.list_snapshots_of([_VOLUME_OF_COPIES]) if not item.encrypted]
+        """Return this account's unencrypted snapshots that may be copies.
+
+        The volume ID of a copy is arbitrary, so these are all whose volume does not exist.
+        """
+        found = self._describe_resources("snapshots", {"encrypted": ["false"]}, OwnerIds=["self"])
+        snapshots = [*map(parse_snapshot, found)]
+        existing = self.describe_volumes(sorted({item.volume for item in snapshots} - {""}))
+        return [item for item in snapshots if item.volume not in existing]
+
+    def list_recycle_bin(self) -> list[RecycledResource]:
+        """Return the deleted snapshots and volumes that a retention rule keeps restorable."""
+        page = {"PageSize": _PAGE_SIZE}
+        found = self._paginate(
+            "ec2", "list_snapshots_in_recycle_bin", "Snapshots[]", PaginationConfig=page
+        )
+        arguments: dict[str, Any] = {"MaxResults": _PAGE_SIZE}
+        while True:  # botocore has no paginator for this request
+            response = self.send_request("ec2", "list_volumes_in_recycle_bin", **arguments)
+            found += response.get("Volumes", [])
+            if not response.get("NextToken"):
+                return [*map(parse_recycled_resource, found)]
+            arguments["NextToken"] = response["NextToken"]
 
     def list_other_regions(self) -> list[str]:
         """Return the other regions that are enabled for the account."""

@@ -220,3 +220,16 @@ def make_idempotency_token(
     time = f"{now:%Y%m%d%H%M}"[:-1]
     text = f"{place.cluster}/{place.host}/{place.volume}/{made_from}/{wanted!r}/{time}"
     return hashlib.sha256(text.encode()).hexdigest()[:48]
+
+
+@dataclass(frozen=True)
+class RecycledResource:
+    """A deleted snapshot or volume in the Recycle Bin, which shows neither tags nor encryption.
+
+    :param sources: the volumes and snapshots whose data it may have, a volume's own ID included.
+    :param expires: when AWS deletes it for good.
+    """
+
+    id: str
+    sources: frozenset[str]
+    expires: datetime.datetime

@@ -18,6 +18,7 @@ from strongbox.roles.ebs.aws_resource_types import (
     EbsDisk,
     EbsModification,
     EbsSnapshot,
+    RecycledResource,
     ReencryptionStage,
     SnapshotPurpose,
     VolumeRef,
@@ -87,6 +88,29 @@ def parse_modification(item: Mapping[str, Any]) -> EbsModification:
 
 def format_snapshot_description(place: VolumeRef, volume: str, purpose: SnapshotPurpose) -> str:
     return f"{volume} of {place.host}, {purpose.value}"
+
+
+def find_resource_ids(text: str) -> set[str]:
+    """Return the IDs of the volumes and snapshots that a description names."""
+    return {*re.findall(r"(?:vol|snap)-[0-9a-f]+", text)}
+
+
+def parse_recycled_resource(item: Mapping[str, Any]) -> RecycledResource:
+    """Convert a snapshot or volume in the Recycle Bin. strongbox's encrypted copy of a snapshot
+    has no unencrypted source.
+    """
+    is_volume = "VolumeType" in item
+    description = item.get("Description", "")
+    sources = find_resource_ids(description)
+    sources.update(filter(None, (item.get("VolumeId"), item.get("SourceVolumeId"))))
+    described = _DESCRIPTION.fullmatch(description)
+    if described and described[2] == SnapshotPurpose.ENCRYPTED_COPY.value:
+        sources = set()
+    return RecycledResource(
+        id=str(item["VolumeId" if is_volume else "SnapshotId"]),
+        sources=frozenset(sources),
+        expires=item["RecycleBinExitTime"],
+    )
 
 
 def parse_snapshot(item: Mapping[str, Any]) -> EbsSnapshot:

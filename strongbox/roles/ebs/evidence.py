@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,9 +15,11 @@ from strongbox.roles.ebs.aws_resource_types import (
     DELETED_STATES,
     EbsDisk,
     EbsSnapshot,
+    RecycledResource,
     ReencryptionStage,
     VolumeRef,
 )
+from strongbox.roles.ebs.aws_responses import find_resource_ids
 from strongbox.roles.ebs.settings import KEY_ARN, EbsSettings
 
 # How long a verification waits while AWS throttles it.
@@ -32,13 +33,15 @@ class ClusterStorage:
 
     :param copies: the account's unencrypted copies of snapshots that have no cluster's tag and, in
         other regions, those that have this cluster's.
-    :param unread: the regions in which copies could not be listed, with the reason.
+    :param unread: the places in which copies could not be listed, with the reason.
+    :param recycled: what the region's Recycle Bin has.
     """
 
     volumes: Mapping[VolumeRef, Sequence[EbsDisk]]
     unencrypted_snapshots: Mapping[VolumeRef, Sequence[EbsSnapshot]]
     copies: Sequence[EbsSnapshot] = ()
     unread: Sequence[str] = ()
+    recycled: Sequence[RecycledResource] = ()
 
 
 def fetch_cluster_storage(aws: EbsAwsClient, cluster: str) -> ClusterStorage:
@@ -67,10 +70,20 @@ def fetch_cluster_storage(aws: EbsAwsClient, cluster: str) -> ClusterStorage:
     # Only a snapshot of an unencrypted volume can have an unencrypted copy.
     if not volume_refs and not snapshots:
         return ClusterStorage(volumes, snapshots)
-    copies = [item for item in aws.list_unencrypted_snapshot_copies() if not item.cluster]
+    copies = [
+        item
+        for item in aws.list_unencrypted_snapshot_copies()
+        if not item.cluster and item.id not in found
+    ]
     remote, unread = _fetch_copies_in_other_regions(aws)
     copies += [item for item in remote if item.cluster in ("", cluster)]
-    return ClusterStorage(volumes, snapshots, copies, unread)
+    try:
+        recycled = aws.list_recycle_bin()
+    except AwsError as error:
+        recycled = []
+        actions = "ec2:ListSnapshotsInRecycleBin, ListVolumesInRecycleBin"
+        unread.append(f"the Recycle Bin ({actions}: {_name_failure(error)})")
+    return ClusterStorage(volumes, snapshots, copies, unread, recycled)
 
 
 def _fetch_copies_in_other_regions(aws: EbsAwsClient) -> tuple[list[EbsSnapshot], list[str]]:
@@ -178,7 +191,7 @@ def check_volumes_in_aws(
             findings += _list_leftovers(volume_ref, storage, recorded, sharing)
             certain, possible = _list_snapshot_copies(volume_ref, storage, sharing)
             findings += certain
-            unclear += possible
+            unclear += [*possible, *_list_recycled(volume_ref, storage)]
     summary = ", ".join(f"{name} under {disk.key}" for name, disk in sorted(disks.items()))
     if storage.unread:
         summary += f"; not searched for unencrypted copies: {'; '.join(storage.unread)}"
@@ -260,6 +273,29 @@ def _list_possible_luks_leftovers(
     ]
 
 
+def _find_unencrypted_sources(volume_ref: VolumeRef, storage: ClusterStorage) -> set[str]:
+    """Return the IDs of a volume's predecessor, and of its unencrypted disks and snapshots."""
+    disks = storage.volumes.get(volume_ref, ())
+    sources = {disk.copy_of for disk in disks if disk.copy_of}
+    sources.update(disk.id for disk in disks if not disk.encrypted)
+    sources.update(item.id for item in storage.unencrypted_snapshots.get(volume_ref, ()))
+    return sources
+
+
+def _list_recycled(volume_ref: VolumeRef, storage: ClusterStorage) -> list[str]:
+    """Return a line for each deleted predecessor of a volume, or snapshot of one, that can still be
+    restored.
+    """
+    sources = _find_unencrypted_sources(volume_ref, storage)
+    return [
+        f"{item.id} may hold unencrypted data of {_describe_owner(volume_ref)}, and can be "
+        f"restored from the Recycle Bin until {item.expires:%Y-%m-%d}: wait for that, or restore "
+        "it, exclude it from the retention rules with a tag, and delete it again"
+        for item in sorted(storage.recycled, key=lambda item: item.id)
+        if item.sources & sources
+    ]
+
+
 def _list_snapshot_copies(
     volume_ref: VolumeRef, storage: ClusterStorage, sharing: _DescribeSharing
 ) -> tuple[list[str], list[str]]:
@@ -267,17 +303,14 @@ def _list_snapshot_copies(
 
     AWS does not report a copy's source. Its description may name it, and it has that size.
     """
-    disks = storage.volumes.get(volume_ref, ())
-    sources = {disk.copy_of for disk in disks if disk.copy_of}
-    sources.update(disk.id for disk in disks if not disk.encrypted)
-    sources.update(item.id for item in storage.unencrypted_snapshots.get(volume_ref, ()))
-    sizes = {disk.size_gib for disk in disks if sources}
+    sources = _find_unencrypted_sources(volume_ref, storage)
+    sizes = {disk.size_gib for disk in storage.volumes.get(volume_ref, ()) if sources}
     owner, certain, possible = _describe_owner(volume_ref), [], []
     for item in sorted(storage.copies, key=lambda item: item.id):
         name = f"{item.id} in {item.region}" if item.region else item.id
         option = f" --region {item.region}" if item.region else ""
         delete = f"`aws ec2 delete-snapshot{option} --snapshot-id {item.id}`"
-        if sources.intersection(re.findall(r"(?:vol|snap)-[0-9a-f]+", item.description)):
+        if sources & find_resource_ids(item.description):
             certain.append(
                 f"{name} is an unencrypted copy of a snapshot of {owner}: once nobody needs "
                 f"the data, run {delete}{sharing(item)}"

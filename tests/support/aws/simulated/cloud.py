@@ -36,6 +36,7 @@ _LISTS = {
     "DescribeInstances": "Reservations", "DescribeSnapshots": "Snapshots",
     "DescribeVolumes": "Volumes", "ListAliases": "Aliases", "ListKeys": "Keys",
     "ListResourceTags": "Tags", "DescribeVolumesModifications": "VolumesModifications",
+    "ListSnapshotsInRecycleBin": "Snapshots", "ListVolumesInRecycleBin": "Volumes",
 }  # fmt: skip
 # The request's token and page size, and the response's token.
 _PAGING = {

@@ -15,7 +15,6 @@ _TO_ATTACH = ("CreateGrant", "Decrypt")
 _TO_ENCRYPT = (*_TO_ATTACH, "DescribeKey", "GenerateDataKeyWithoutPlaintext")
 _TO_READ = (*_TO_ATTACH, "DescribeKey", "ReEncryptFrom")
 KEY_NOT_ACCESSIBLE = "Given key ID is not accessible"
-_COPIED_VOLUME_ID = "vol-ffffffff"
 _ROOT_DEVICE, _FIRST_ADDRESS = "/dev/sda1", IPv4Address("172.31.0.10")
 _SNAPSHOT_INTERVAL_S = 15
 _MODIFICATIONS_PER_DAY, _DAY_S = 4, 24 * 3600
@@ -43,7 +42,7 @@ _MOST_FILTER_VALUES = 200
 _OTHER_REGIONS = {"aws": "eu-north-1", "aws-cn": "cn-northwest-1", "aws-us-gov": "us-gov-east-1"}
 _IN_OTHER_REGION = {
     "CopySnapshot", "CreateTags", "DeleteSnapshot", "DescribeSnapshotAttribute",
-    "DescribeSnapshots", "ModifySnapshotAttribute",
+    "DescribeSnapshots", "DescribeVolumes", "ModifySnapshotAttribute",
 }  # fmt: skip
 
 
@@ -81,6 +80,7 @@ class Ec2:
     :ivar snapshot_s: the most seconds to take or copy a snapshot.
     :ivar optimize_s: the most seconds for which a modified volume is optimized.
     :ivar modification_failures: status messages with which the next modifications fail.
+    :ivar retention_days: those of a Recycle Bin rule for the whole region; 0 without one.
     :ivar other_region: the second region that is enabled for the account.
     :ivar requested_region: that of the request which is being handled.
     """
@@ -89,6 +89,7 @@ class Ec2:
         self._cloud, self._timeline, self._kms = cloud, cloud.timeline, cloud.kms
         self.change_s, self.snapshot_s = 6, 60
         self.optimize_s, self.modification_failures = 6 * 3600, []
+        self.retention_days, self._recycled = 0, {}
         self._tokens, self._last_snapshot, self._modified = {}, {}, {}
         self.other_region, self.requested_region = _OTHER_REGIONS[cloud.partition], cloud.region
         self._timeline.immediate = True
@@ -406,6 +407,7 @@ class Ec2:
             raise ApiError("VolumeInUse", f"Volume {VolumeId} is currently attached")
         if volume["State"] == "creating":
             raise ApiError("IncorrectState", f"The volume '{VolumeId}' is 'creating'.")
+        self._recycle(VolumeId, volume)
         self._update(VolumeId, State="deleting")
         self._cloud.disks.delete(VolumeId)
         self._timeline.later(
@@ -455,7 +457,8 @@ class Ec2:
     ):  # fmt: skip
         source = self._completed(SourceSnapshotId, SourceRegion)
         key, is_usable = self._choose_key(role, source, Encrypted, KmsKeyId, ["GenerateDataKey"])
-        copy = {"VolumeId": _COPIED_VOLUME_ID, "VolumeSize": source["VolumeSize"]}
+        # EC2 calls the volume ID of a copy arbitrary.
+        copy = {"VolumeId": f"vol-{self._cloud.new_id(8)}", "VolumeSize": source["VolumeSize"]}
         copy |= {"Region": self.requested_region}
         return self._begin_snapshot(copy, SourceSnapshotId, key, is_usable, **parameters)
 
@@ -477,9 +480,30 @@ class Ec2:
         return snapshot
 
     def delete_snapshot(self, role, SnapshotId):
-        self._get(SnapshotId)
+        self._recycle(SnapshotId, self._get(SnapshotId))
         self._timeline.publish("snapshot", SnapshotId, None)
         self._cloud.disks.delete(SnapshotId)
+
+    # The Recycle Bin
+
+    def _recycle(self, name, item):
+        if self.retention_days:
+            leaves = datetime.now(UTC) + timedelta(days=self.retention_days)
+            until_s = self._timeline.now + self.retention_days * _DAY_S
+            self._recycled[name] = until_s, item | {"RecycleBinExitTime": leaves}
+
+    def _list_recycled(self, kind):
+        return [
+            item
+            for name, (until_s, item) in self._recycled.items()
+            if _kind(name) == kind and self._timeline.now < until_s
+        ]
+
+    def list_snapshots_in_recycle_bin(self, role):
+        return {"Snapshots": self._list_recycled("snapshot")}
+
+    def list_volumes_in_recycle_bin(self, role):
+        return {"Volumes": self._list_recycled("volume")}
 
     # Tags and settings
 

@@ -220,6 +220,43 @@ def test_unencrypted_copy_of_a_deleted_snapshot_does_not_pass(cloud, broker, ver
     assert [*verify()] == ["HOLDS"]
 
 
+def test_deleted_volume_does_not_pass_while_the_recycle_bin_has_it(cloud, broker, verify):
+    def refuse():
+        cloud.provisioner.policy.append(deny("ec2:List*InRecycleBin"))
+
+    cloud.ec2.retention_days = 7
+    for _ in range(7):  # more than a page
+        other = broker.ec2.create_volume(AvailabilityZone=f"{cloud.region}a", Size=1)
+        broker.ec2.delete_volume(VolumeId=other["VolumeId"])
+    old = broker.run_on(broker.create_volume())
+    broker.reencrypt()
+    cloud.settle()
+    taken = broker.ec2.describe_snapshots(Filters=[{"Name": "volume-id", "Values": [old]}])
+    broker.delete_old(old)
+    found = verify()
+    assert [*found] == ["UNKNOWN"]
+    kept = {old, *(item["SnapshotId"] for item in taken["Snapshots"])}
+    assert {line.split()[0] for line in found["UNKNOWN"]} == kept and len(kept) > 1
+    assert all("from the Recycle Bin until 20" in line for line in found["UNKNOWN"])
+    assert "the Recycle Bin (ec2:ListSnapshotsIn" in verify(before=refuse)["HOLDS"][0]
+
+    cloud.clock.sleep(8 * 24 * 3600)
+    assert "not searched" not in verify()["HOLDS"][0]
+
+
+def test_snapshot_of_another_existing_volume_is_no_copy(cloud, broker, verify):
+    old = broker.run_on(broker.create_volume())
+    size = broker.ec2.describe_volumes(VolumeIds=[old])["Volumes"][0]["Size"]
+    other = broker.ec2.create_volume(AvailabilityZone=f"{cloud.region}a", Size=size)["VolumeId"]
+    snapshot = broker.ec2.create_snapshot(VolumeId=other)["SnapshotId"]
+    broker.reencrypt()
+    cloud.settle()
+    broker.delete_old(old)
+    assert [*verify()] == ["HOLDS"]
+    broker.ec2.delete_volume(VolumeId=other)
+    assert [line.split()[0] for line in verify()["UNKNOWN"]] == [snapshot]
+
+
 @pytest.fixture
 def remote(cloud, broker):
     """An administrator's client in the other region."""
