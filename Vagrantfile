@@ -49,6 +49,11 @@ end
 Vagrant.configure("2") do |config|
   config.vm.box = box["name"]
   config.vm.box_url = "file://#{box["file"]}" unless box["file"].empty?
+  unless box["url"].empty?
+    config.vm.box_url = box["url"]
+    config.vm.box_download_checksum_type = "sha256"
+    config.vm.box_download_checksum = box["sha256"]
+  end
   config.vm.box_check_update = false
   config.vm.guest = :debian unless box["file"].empty?
   config.vm.boot_timeout = 600

@@ -42,8 +42,10 @@ class Machine(Host):
 
 @dataclass(frozen=True)
 class Box:
-    """:param file: the locally built box; empty for one that Vagrant finds by name.
+    """:param file: the locally built box; empty for any other.
     :param kernel: the kernel of the local box, which has no boot loader; otherwise empty.
+    :param url: where Vagrant downloads the box, if it does not find it by name.
+    :param sha256: the digest of that download.
     """
 
     name: str
@@ -51,6 +53,8 @@ class Box:
     kernel: str = ""
     initrd: str = ""
     cmd_line: str = ""
+    url: str = ""
+    sha256: str = ""
 
 
 @dataclass(frozen=True)
@@ -88,7 +92,7 @@ def read(environment: Mapping[str, str]) -> Plan:
         f"{_PREFIX}{name}"
         for name in (
             "MACHINES", "ZOOKEEPERS", "MEMORY_MIB", "CPUS", "DISK_GIB", "DATA_DISKS", "NETWORK",
-            "BOX", "ACCELERATOR",
+            "BOX", "BOX_SHA256", "ACCELERATOR",
         )
     }  # fmt: skip
     unknown = sorted(name for name in environment if name.startswith(_PREFIX) and name not in known)
@@ -114,7 +118,7 @@ def read(environment: Mapping[str, str]) -> Plan:
     # which crashes Java now and then.
     cpus = _number(environment, "CPUS", 2 if accelerator == "kvm" else 1, 1, 64)
     return Plan(
-        box=_box(environment.get(f"{_PREFIX}BOX", "")),
+        box=_box(environment.get(f"{_PREFIX}BOX", ""), environment.get(f"{_PREFIX}BOX_SHA256", "")),
         accelerator=accelerator,
         memory_mib=_number(environment, "MEMORY_MIB", 1536, 1024, 65536),
         cpus=cpus,
@@ -155,7 +159,15 @@ def serial(machine: str, volume: str) -> str:
     return text
 
 
-def _box(name: str) -> Box:
+def _box(name: str, sha256: str) -> Box:
+    if "://" in name or sha256:
+        if "://" not in name or not re.fullmatch(r"[0-9a-fA-F]{64}", sha256):
+            raise LabError(
+                f"a downloaded box needs both its URL in {_PREFIX}BOX and the 64 hexadecimal "
+                f"digits of its SHA-256 in {_PREFIX}BOX_SHA256"
+            )
+        # Vagrant keeps boxes by name, so other content needs another name.
+        return Box(f"strongbox-{sha256[:12].lower()}", url=name, sha256=sha256.lower())
     if name:
         return Box(name)
     folder = lab().boxes / box.key()

@@ -115,6 +115,15 @@ def test_only_the_locally_built_box_uses_direct_kernel_boot():
     assert (other.name, other.file, other.kernel) == ("debian/bookworm64", "", "")
 
 
+def test_box_from_a_url_needs_its_digest_and_is_named_after_it():
+    url, digest = "https://boxes.example.com/a.box", "AB" * 32
+    found = read(BOX=url, BOX_SHA256=digest).box
+    assert found == plan.Box("strongbox-abababababab", url=url, sha256=digest.lower())
+    for wrong in ({"BOX": url}, {"BOX_SHA256": digest}, {"BOX": url, "BOX_SHA256": digest[1:]}):
+        with pytest.raises(plan.LabError, match="needs both its URL"):
+            read(**wrong)
+
+
 def command(**variables):
     environment = {key: value for key, value in os.environ.items() if "VAGRANT" not in key}
     # As Vagrant runs it: the interpreter alone, no package of the virtual environment.
