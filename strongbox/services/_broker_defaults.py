@@ -18,6 +18,11 @@ _EFFECTS = {
     "group.consumer.migration.policy": "a running group may change its protocol",
     "group.share.partition.max.record.locks": "a share group may hold more records at once",
 }
+# The advice for properties that are deprecated.
+_INSTEAD = {
+    "group.coordinator.rebalance.protocols": "this property is deprecated, and the feature levels "
+    "group.version, share.version and streams.version turn those protocols on or off",
+}
 
 
 def load_broker_defaults(line: str) -> Mapping[str, str]:
@@ -32,7 +37,7 @@ def describe_changed_defaults(old_line: str, new_line: str, declared: Collection
     return [
         f"Kafka {new_line} changes the default of {name} from {old[name]} to {new[name]}"
         + (f", so {_EFFECTS[name]}" if name in _EFFECTS else "")
-        + ": to keep the former value, set it in kafka_config"
+        + f": {_INSTEAD.get(name, 'to keep the former value, set it in kafka_config')}"
         for name in sorted(old.keys() & new.keys())
         if old[name] != new[name] and name not in declared and not _INTERNAL.fullmatch(name)
     ]

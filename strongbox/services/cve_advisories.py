@@ -190,6 +190,12 @@ ADVISORIES = (
     ),
     Advisory(
         "zookeeper",
+        "CVE-2026-24308",
+        "it logs the values of its configuration, which may be secret",
+        ("3.8.6", "3.9.5"),
+    ),
+    Advisory(
+        "zookeeper",
         "ZOOKEEPER-4546",
         "its port presents old certificates until a restart",
         ("3.8.5", "3.9.0"),

@@ -28,6 +28,8 @@ permissions:
 
 env:
   BRANCH: ${{ github.ref_name }}
+  STRONGBOX_INVENTORY: ${{ vars.STRONGBOX_INVENTORY }}
+  STRONGBOX_INSTALLED: ${{ vars.STRONGBOX_INSTALLED }}
 
 # A cancellation signals only a step's first process, so the steps use `exec`.
 # No job has a concurrency group: one that awaits an approval would hold it for up to 30 days, and
@@ -40,6 +42,8 @@ jobs:
       github.event_name == 'pull_request' || (github.event_name != 'schedule' &&
       github.ref == format('refs/heads/{0}', github.event.repository.default_branch))
     runs-on: ubuntu-latest
+    env:
+      STRONGBOX_INSTALLED: "" # this runner is not yours
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

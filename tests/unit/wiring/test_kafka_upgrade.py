@@ -105,3 +105,4 @@ def test_changed_defaults_that_clients_notice_are_named_unless_declared():
         "log.message.timestamp.after.max.ms",
     ]
     assert "from 9223372036854775807 to 3600000, so brokers reject records" in lines[-1]
+    assert "share.version" in lines[0] and "kafka_config" not in lines[0]

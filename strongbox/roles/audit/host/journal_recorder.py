@@ -84,7 +84,8 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
                         if _is_audited(entry, units) or (cursor and _is_at_cursor(entry, cursor)):
                             yield trim_entry_fields(entry)
                             quiet_at = time.monotonic() + _QUIET_S
-            if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
+            # When systemd stops the unit, SIGTERM kills journalctl; since 258, it exits with 0.
+            if process.wait() not in (0, -signal.SIGTERM):
                 raise OSError(
                     f"journalctl exited with code {process.returncode}: check the journal with "
                     "journalctl --verify"

@@ -39,7 +39,9 @@ Create the following on the KMIP server (the terms are CipherTrust Manager's):
    registration token for one client, and the registered client. The certificate's CN is the user.
 4. Key {key}: AES, 256 bits, usage mask Encrypt and Decrypt (12), active, not exportable, and with
    these permissions only:
-{rights}"""
+{permissions}
+5. A certificate for the KMIP interface that is valid for {servers}. The one that CipherTrust
+   Manager generates has another name. Replacing it interrupts the connections of all clients."""
 
 
 class KmipSettings(CustodyBackendSettings):
@@ -176,7 +178,8 @@ class KmipSettings(CustodyBackendSettings):
             key=self.kmip_key,
             groups=" and ".join(groups),
             users=f"\n   - one for each operator: in {operators}{users}",
-            rights=json.dumps(grants | {"EncryptWithKey": [operators]}, indent=2),
+            servers=", ".join(self.kmip_servers),
+            permissions=json.dumps(grants | {"EncryptWithKey": [operators]}, indent=2),
         )
 
     def describe_host_revocation(self, cluster: str, host: str) -> str:

@@ -434,7 +434,10 @@ class Disk:
 
     def _detect_device_kind(self) -> str:
         if (self.at / "dm").exists():
-            return _MADE_BY.get(self.read_sysfs_value("dm/uuid").partition("-")[0], "device-mapper")
+            uuid = self.read_sysfs_value("dm/uuid")
+            if re.match(r"part\d+-mpath-", uuid):  # as kpartx maps a multipath device's partition
+                return "multipath"
+            return _MADE_BY.get(uuid.partition("-")[0], "device-mapper")
         kinds = {"partition": "part", "loop": "loop", "md": "md", "device": "disk"}
         return next((kind for name, kind in kinds.items() if (self.at / name).exists()), "other")
 

@@ -232,6 +232,12 @@ def test_journalctl_options_work_on_rhel_9(tmp_path, monkeypatch):
         next(entries)
 
 
+@pytest.mark.parametrize("end", ["kill -TERM $$", "exit 0"], ids=["systemd 257", "systemd 258"])
+def test_journalctl_that_systemd_stops_is_no_error(tmp_path, monkeypatch, end):
+    journalctl(tmp_path, monkeypatch, end)
+    assert not any(journal_recorder.follow_journal("kafka", ""))
+
+
 @pytest.mark.parametrize(("cursor", "is_gap"), [("s=stopped", False), ("s=deleted", True)])
 def test_last_event_of_a_unit_that_left_the_host_is_no_gap(tmp_path, monkeypatch, cursor, is_gap):
     stopped = {"__CURSOR": "s=stopped", "_PID": "1", "UNIT": "kafka-controller.service"}

@@ -3,6 +3,7 @@
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.volumes.host import block_device
 from strongbox.roles.volumes.settings import VolumesSettings
 
 
@@ -37,3 +38,15 @@ def test_stable_device_name_is_accepted(device):
 def test_unstable_device_name_is_refused_with_its_reason(device, why):
     with pytest.raises(OperatorError, match=why):
         load(device)
+
+
+@pytest.mark.parametrize(
+    ("uuid", "is_usable"),
+    [("mpath-3600", True), ("part12-mpath-3600", True), ("part1-CRYPT-LUKS2-1", False)],
+)
+def test_partition_of_a_multipath_device_is_usable(tmp_path, monkeypatch, uuid, is_usable):
+    (tmp_path / "dm-3/dm").mkdir(parents=True)
+    (tmp_path / "dm-3/dm/uuid").write_text(f"{uuid}\n")
+    monkeypatch.setattr(block_device, "_DEVICES", tmp_path)
+    kind = block_device.Disk("/dev/dm-3")._detect_device_kind()
+    assert (kind in block_device.KINDS) is is_usable
