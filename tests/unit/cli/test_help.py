@@ -134,6 +134,11 @@ def test_inventory_argument_can_also_be_given_as_an_option(command):
         assert (run(wrong).exit_code, run(wrong).stderr[:6]) == (1, "Usage:")
 
 
+@pytest.mark.parametrize("error", ["InvalidTimestampException", "UnsupportedVersionException"])
+def test_errors_after_an_upgrade_to_kafka_4_are_found(error):
+    assert f"| `{error}`" in run(f"help --search {error}").stdout
+
+
 def test_commands_and_deploys_are_searched():
     found = run("commands ROLLS back").stdout
     assert "deploys/migrate_to_kraft.py" in found and "strongbox" not in found
