@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import click
 from click.core import ParameterSource
+from pydantic_core import from_json
 from rich.console import Console
 
 from strongbox.cli.command_group import (
@@ -25,6 +26,7 @@ from strongbox.cli.command_group import (
     echo_advice,
 )
 from strongbox.cli.common import build_table, choose_inventory, optional_inventory
+from strongbox.operator_io.limited_read import REPORT_LIMIT, read_file
 from strongbox.operator_io.text import count_with_noun, decode_text, escape_unprintable
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import (
@@ -490,7 +492,7 @@ def _select_checkpoint_text(text: str) -> str:
     A report also carries the checkpoints of removed hosts, and quotes what hosts have sent.
     """
     try:
-        report = json.loads(text)
+        report = from_json(text)
         by_host = report["carried"]["baselines"].get("audit.chain", {})
         return "\n".join(line for host in report["hosts"] for line in by_host.get(host, ()))
     except (ValueError, KeyError, TypeError, AttributeError):
@@ -499,7 +501,7 @@ def _select_checkpoint_text(text: str) -> str:
 
 def _read_checkpoints(path: Path) -> Checkpoints:
     try:
-        text = _select_checkpoint_text(decode_text(path.read_bytes()))
+        text = _select_checkpoint_text(decode_text(read_file(path, REPORT_LIMIT)))
         checkpoints = checkpoints_by_log(parse_checkpoints(text))
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "it is damaged, or not a checkpoint file"

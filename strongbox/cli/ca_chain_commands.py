@@ -20,6 +20,7 @@ from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.common import ask_to_confirm, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.limited_read import MIB, read_file
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.tls import ca_chain
 from strongbox.roles.tls.crypto_assets import describe_ca_key_location, describe_ca_key_protection
@@ -38,7 +39,6 @@ from strongbox.roles.tls.pki.name_constraints import (
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import StoreSpec
 
-_MAX_FILE_BYTES = 1024 * 1024
 _REQUESTS_FOLDER = "ca-requests"
 _UNCHANGED = "Nothing was imported"
 
@@ -278,7 +278,7 @@ def _read_requested_names(
     """Return the name constraints of the CSR in the default folder, if the CA's key signed it."""
     file = Path(_REQUESTS_FOLDER, cluster.name, f"{ca.id}.csr")
     with suppress(Exception):  # whatever is wrong with it, the inventory's names take its place
-        request = x509.load_pem_x509_csr(file.read_bytes() if file.is_file() else b"")
+        request = x509.load_pem_x509_csr(read_file(file) if file.is_file() else b"")
         if request.public_key() == ca.certificate.public_key() and request.is_signature_valid:
             return request.extensions.get_extension_for_class(x509.NameConstraints).value
     return None
@@ -292,11 +292,7 @@ def _warn(subject: object, *warnings: str) -> None:
 def _read_certificates(file: Path) -> Chain:
     fix = f"name the certificates that your PKI team returned. {_UNCHANGED}"
     try:
-        with file.open("rb") as opened:
-            data = opened.read(_MAX_FILE_BYTES + 1)
-        if len(data) > _MAX_FILE_BYTES:
-            raise CliError(f"{file} is larger than 1 MiB: {fix}")
-        return keystores.parse_certificates_any_format(data)
+        return keystores.parse_certificates_any_format(read_file(file, MIB))
     except OSError as error:
         raise CliError(f"{file}: {error.strerror}: {fix}") from None
     except keystores.StoreError as error:

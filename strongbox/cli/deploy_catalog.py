@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
+from strongbox.operator_io.limited_read import read_file
 from strongbox.runtime.deploys_on_command_line import PACKAGE
 
 _PACKAGED = Path(__file__).parents[1] / "deploys"
@@ -32,6 +33,6 @@ def _list_files(folder: Path) -> dict[str, Path]:
 def read_docstring(path: Path) -> str:
     """Return a deploy's docstring without importing it, which needs a running pyinfra."""
     try:
-        return ast.get_docstring(ast.parse(path.read_bytes())) or ""
+        return ast.get_docstring(ast.parse(read_file(path))) or ""
     except (OSError, SyntaxError, ValueError):
         return ""  # pyinfra reports the error

@@ -17,6 +17,7 @@ from strongbox.cli.certificate_revocation import list_open_doors
 from strongbox.cli.principal_revocation import resolve_skipped_hosts
 from strongbox.engine.settings import CLIENT_NAME, HOSTNAME
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.limited_read import REPORT_LIMIT, read_file
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.custody import header_backup_list
 from strongbox.roles.tls.pki import revoked_hosts
@@ -191,7 +192,7 @@ def _has_trace(cluster: Cluster, anchor: Path, target: RevocationTarget) -> bool
     reports = Path(cluster.evidence_dir, cluster.name).glob("*/report.json")
     for report in sorted(reports, reverse=True)[:_MAX_REPORTS_READ]:
         with suppress(OSError):
-            content = report.read_bytes() if report.is_file() else b""
+            content = read_file(report, REPORT_LIMIT) if report.is_file() else b""
             if any(subject.encode() in content for subject in target.subjects):
                 return True
     return False

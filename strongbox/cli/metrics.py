@@ -12,6 +12,7 @@ import click
 from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
@@ -142,7 +143,7 @@ def _require_trusted_options(
 
 def _checks_server_name(config: Path) -> bool:
     """Return whether a Prometheus configuration verifies each host by a name of its own."""
-    return config.exists() and f".{EXPORTER_NAME}".encode() in config.read_bytes()
+    return config.exists() and f".{EXPORTER_NAME}".encode() in read_file(config)
 
 
 def _record_options(

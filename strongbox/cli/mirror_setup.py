@@ -17,6 +17,7 @@ from strongbox.cli.common import inventory_option, json_option
 from strongbox.cli.messages import run_module_and_exit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.clients import client_bundle
@@ -299,7 +300,7 @@ def _run_mirror_progress_and_exit(
 
 def _render_cluster_properties(cluster: Cluster, bundle: Bundle) -> Iterator[str]:
     """Yield the lines of mirror.properties with which MirrorMaker connects to `cluster`."""
-    for line in (bundle.folder / client_bundle.JAVA).read_text().splitlines():
+    for line in read_file(bundle.folder / client_bundle.JAVA).decode().splitlines():
         yield line if line.startswith("#") else f"{cluster.name}.{line}"
     yield from (f"{cluster.name}.{name}={value}" for name, value in _PER_CLUSTER_SETTINGS.items())
 

@@ -23,6 +23,7 @@ from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.host_identity import CONFIRM_SETTING, IDENTITY_SETTING
 from strongbox.operator_io import _prompts, atomic_write, git
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.operator_io.suggested_commands import format_flag
 from strongbox.project import declaration, kafka_archive, ssh_aliases
@@ -31,6 +32,7 @@ from strongbox.project.kafka_archive import ArchiveSource
 from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.custody import age_identity
 from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.services.release_lines import ZOOKEEPER_LINE
 from strongbox.system.archive_spec import parse_sha512
 from strongbox.wiring.shared_role_inputs import archive_problems
 
@@ -84,6 +86,8 @@ def create_cluster(
         source.fetch_into(staging / "dist")
 
         key_settings, key_notes = _provide_keys(key_files, undo)
+        if not any(host.disks for host in hosts):  # verification would find no key for that date
+            key_settings.pop(DATES_SETTING, None)
         files = declaration.render_files(folder.name, hosts, settings | key_settings)
         project.write(staging, "premises", files)
         has_ssh_entries = _write_ssh_entries(staging, targets)
@@ -130,6 +134,13 @@ def _choose_key_files(
 
 def _choose_archive(dialog: Dialog, *, archive: str | None, sha512: str | None) -> ArchiveSource:
     version = kafka_archive._ZOOKEEPER_VERSION if dialog.uses_zookeeper else kafka_archive.VERSION
+    line = ZOOKEEPER_LINE
+    if dialog.uses_zookeeper and (problem := line.describe_end_of_life(today_utc())):
+        click.echo(
+            f"warning: ZooKeeper needs Kafka {line.name}, which {problem}: without --zookeeper, "
+            f"you get Kafka {kafka_archive.VERSION} with KRaft",
+            err=True,
+        )
     if archive is None and dialog.can_ask:
         question = f"Kafka's archive, as a file or URL (Enter downloads {version})"
         archive = _prompts.ask(question, "", show_default=False).strip() or None
@@ -293,7 +304,7 @@ def _accept_existing(new: Path, existing: Path) -> None:
         return
     if new.suffix == ".sha512":  # Apache's has another format
         with suppress(ValueError):
-            if parse_sha512(existing.read_text(), "", new.stem) in new.read_text():
+            if parse_sha512(read_file(existing).decode(), "", new.stem) in read_file(new).decode():
                 return
     if new.name not in _KEPT:
         raise CliError(f"{existing} exists with other content: move it away, then run again")

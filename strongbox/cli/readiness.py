@@ -18,6 +18,7 @@ from strongbox.cli.common import inventory_option, json_option, print_json
 from strongbox.compliance._acceptance import REASON_PLACEHOLDER
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.project.pipelines import PIPELINES, describe_pipeline_problems
@@ -101,7 +102,7 @@ def _find_pipeline_problems() -> list[str] | None:
     """Return what is wrong with the folder's pipeline; None if it has none that renews."""
 
     def has_renewal(name: str) -> bool:
-        return Path(name).is_file() and b"renew" in Path(name).read_bytes()
+        return Path(name).is_file() and b"renew" in read_file(Path(name))
 
     if not (has_renewal("ci/run") and any(map(has_renewal, PIPELINES.values()))):
         return None

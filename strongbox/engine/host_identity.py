@@ -27,6 +27,7 @@ from pyinfra.connectors.ssh import SSHConnector
 from strongbox.engine.host.tpm_state import TPM_FIXES
 from strongbox.engine.run_options import SessionError
 from strongbox.engine.settings import split_comma_separated
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 
 IDENTITY_SETTING = "common_host_identity"
@@ -145,7 +146,7 @@ def _load_pin(host: Any) -> HostPin | None:
         try:
             if path.is_symlink() or path.parent.is_symlink():  # its target is not reviewed
                 return HostPin(path, True, "")
-            return HostPin(path, True, normalize_certificate(path.read_bytes()))
+            return HostPin(path, True, normalize_certificate(read_file(path)))
         except (FileNotFoundError, NotADirectoryError):
             continue
         except (OSError, ValueError):

@@ -21,6 +21,7 @@ from strongbox.inventory._repeated_declarations import (
 )
 from strongbox.inventory.cluster import ROLES, Cluster
 from strongbox.inventory.service_catalog import GROUPS
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, decode_text
 from strongbox.roles.access.settings import find_regex_like_prefixes
 from strongbox.services.dynamic_settings import find_overridden_fallbacks
@@ -149,7 +150,7 @@ def _name_hosts(hosts_by_text: Mapping[str, Sequence[str]]) -> list[str]:
 def _parse(file: Path) -> ast.Module:
     """Return a file's syntax tree, which is empty if the file cannot be read."""
     try:
-        return ast.parse(decode_text(file.read_bytes()))
+        return ast.parse(decode_text(read_file(file)))
     except (OSError, ValueError, SyntaxError):
         return ast.Module([], [])
 

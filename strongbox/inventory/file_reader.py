@@ -20,6 +20,7 @@ from strongbox.inventory import _lost_declarations
 from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.shared_hosts import ENTRIES
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 
 # A group's hosts, each with its own settings.
@@ -45,7 +46,7 @@ def _record_terraform_entries(read: pyinfra_patches.Function, output: str | None
 
 def _open_decoded(file: str, **_: str) -> io.StringIO:
     try:
-        return io.StringIO(decode_text(Path(file).read_bytes()))
+        return io.StringIO(decode_text(read_file(Path(file))))
     except OSError as error:
         raise PyinfraError(
             f"{file}: {error.strerror}: check that this inventory or group_data file exists and "

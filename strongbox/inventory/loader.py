@@ -23,6 +23,7 @@ from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS, SERVICES
 from strongbox.inventory.shared_hosts import ENTRIES, find_conflicting_data, select_services
 from strongbox.inventory.stored_confirmations import read_host_data
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, decode_text, escape_controls
 
 WRONG_FOLDER_HINT = "there is no config.py here: run this in the cluster folder"
@@ -194,7 +195,7 @@ def _is_read(path: Path, folder: Path, code: str) -> bool:
 
 def _read_text_or_empty(path: Path) -> str:
     try:
-        return decode_text(path.read_bytes(), "replace")
+        return decode_text(read_file(path), "replace")
     except (OSError, ValueError):
         return ""
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.migrations.signed_statement import SignedStatement, parse_signed_statement
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.key_services.key_service_base import KeyMissingError
 from strongbox.roles.tls.pki import ca_key_proof, keystores, private_keys, trust_anchor
@@ -167,7 +168,7 @@ def load_manifest(authorities: ClusterCas, name: CaName, now: datetime.datetime)
 def _has_lost_key_entry(path: Path) -> bool:
     try:
         return any(
-            entry.startswith(_LOST) for entry in parse_signed_statement(path.read_bytes()).entries
+            entry.startswith(_LOST) for entry in parse_signed_statement(read_file(path)).entries
         )
     except (OSError, ValueError):
         return False
@@ -177,7 +178,7 @@ def _read_and_verify_manifest(
     path: Path, authorities: ClusterCas, name: CaName, now: datetime.datetime
 ) -> CaManifest:
     try:
-        signed = parse_signed_statement(path.read_bytes())
+        signed = parse_signed_statement(read_file(path))
     except FileNotFoundError:
         return CaManifest(authorities, name, now, None)
     except OSError as error:

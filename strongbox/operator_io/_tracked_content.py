@@ -6,6 +6,8 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
+from strongbox.operator_io.limited_read import read_file
+
 _PLACEHOLDER = re.compile(r"\.git(attributes|ignore|keep)|\.keep|README(\.\w+)?")
 _EXAMPLES = (".example", ".sample")
 _SHORTEST_SECRET = 8  # bytes; anything shorter may be in an example by chance
@@ -70,6 +72,6 @@ def _is_encrypted_or_public(path: Path, content: bytes) -> bool:
 def _contains_file(content: bytes, file: Path) -> bool:
     with suppress(OSError):
         if file.is_file() and file.stat().st_size <= len(content) + len(b"\r\n"):
-            secret = file.read_bytes().strip()
+            secret = read_file(file).strip()
             return len(secret) >= _SHORTEST_SECRET and secret in content
     return False

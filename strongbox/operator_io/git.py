@@ -15,6 +15,7 @@ import click
 from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io._tracked_content import is_safe_to_track
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, escape_controls
 
 IGNORE_FILE = ".gitignore"
@@ -267,7 +268,7 @@ def read_rules(file: Path) -> bytes:
     try:
         if file.is_symlink():
             raise OperatorError(f"{file} is a link, which Git does not follow: make it a copy")
-        content = file.read_bytes() if file.exists() else b""
+        content = read_file(file) if file.exists() else b""
     except OSError as error:
         raise OperatorError(f"{file}: {error.strerror}: make it a readable file") from None
     if b"\0" in content:

@@ -18,6 +18,7 @@ from strongbox.engine.settings import CLUSTER_NAME
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.version import DISTRIBUTION, get_running_version
 
 #: The example to begin with and its first step, by where the hosts are.
@@ -58,7 +59,7 @@ def validate_cluster_name(name: str) -> None:
 def has_cluster(folder: Path) -> bool:
     """Return whether the folder is a cluster's already. Its inventory may be anywhere."""
     config = folder / "config.py"
-    has_strongbox_config = config.is_file() and b"strongbox" in config.read_bytes()
+    has_strongbox_config = config.is_file() and b"strongbox" in read_file(config)
     return has_strongbox_config or any(folder.glob("inventories/*.py"))
 
 
@@ -104,13 +105,14 @@ def list_missing_ignore_rules(folder: Path) -> list[str]:
 
 def has_current_lock(folder: Path) -> bool:
     """Return whether the folder pins the dependencies that this version was tested with."""
-    return (folder / LOCK).read_text(errors="replace") == _text(f"templates/{LOCK}")
+    lines = read_file(folder / LOCK).decode(errors="replace").splitlines()
+    return lines == _text(f"templates/{LOCK}").splitlines()
 
 
 def names_a_package(folder: Path) -> bool:
     """Return whether the folder's requirements.txt has more than comments."""
     path = folder / "requirements.txt"
-    lines = path.read_text(errors="replace").splitlines() if path.is_file() else []
+    lines = read_file(path).decode(errors="replace").splitlines() if path.is_file() else []
     return any(line.partition("#")[0].strip() for line in lines)
 
 
@@ -162,5 +164,6 @@ def _digest(url: str, archive: Mapping[str, Any]) -> str:
     # pip before 23.1, as in Debian 12, and uv write down none of a file.
     file = Path(unquote(urlsplit(url).path))
     if url.startswith("file:") and file.is_file():
-        return hashlib.sha256(file.read_bytes()).hexdigest()
+        with file.open("rb") as archive_file:
+            return hashlib.file_digest(archive_file, "sha256").hexdigest()
     return ""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from strongbox.operator_io import atomic_write, git
+from strongbox.operator_io.limited_read import read_file
 
 #: Where each service looks for its pipeline.
 PIPELINES = {"github": ".github/workflows/kafka.yml", "gitlab": ".gitlab-ci.yml"}
@@ -22,7 +23,7 @@ def write_pipeline(folder: Path, service: str) -> Iterator[str]:
             target.parent.mkdir(parents=True, exist_ok=True)
             atomic_write.write_atomically(target, content, 0o644)
             yield f"added {name}"
-        elif target.read_bytes() == content:
+        elif read_file(target) == content:
             yield f"{name} is up to date"
         else:
             yield f"{name} has other content, and is kept: compare it with {_TEMPLATES / template}"
@@ -31,7 +32,7 @@ def write_pipeline(folder: Path, service: str) -> Iterator[str]:
 def describe_pipeline_problems(folder: Path) -> Iterator[str]:
     """Yield a line for each reason why the folder's pipeline, if any, needs attention."""
     paths = (folder / name for name in ("ci/run", *PIPELINES.values()))
-    texts = {str(path.relative_to(folder)): path.read_bytes() for path in paths if path.is_file()}
+    texts = {str(path.relative_to(folder)): read_file(path) for path in paths if path.is_file()}
     generated = {name: text for name, text in texts.items() if b"strongbox help ci" in text}
     if outdated := [name for name, text in generated.items() if _VERSION not in text]:
         services = "|".join(

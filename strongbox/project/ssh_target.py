@@ -18,6 +18,7 @@ from tempfile import TemporaryDirectory
 
 from strongbox.operator_io._child_process import OutputLimitError, is_hangup_ignored, run_until_exit
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.runtime.ssh.config import (
     ResolvedSshConfig,
@@ -114,7 +115,7 @@ class SshTarget:
                 "PreferredAuthentications=none",
             )
             output = self._run_ssh(options, "")
-            lines = file.read_text().splitlines()
+            lines = read_file(file).decode().splitlines()
         if not lines:
             raise self._explain_failure(output)
         return HostKey(lines[0])
@@ -129,7 +130,7 @@ class SshTarget:
                 "give --known-hosts a file, which may be empty"
             )
         file.parent.mkdir(0o700, parents=True, exist_ok=True)
-        is_open_line = file.exists() and file.read_bytes()[-1:] not in (b"", b"\n")
+        is_open_line = file.exists() and read_file(file)[-1:] not in (b"", b"\n")
         with file.open("a") as known_hosts:
             known_hosts.write(("\n" if is_open_line else "") + f"{key.line}\n")
         return file

@@ -14,6 +14,7 @@ from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 
 from strongbox.engine.deploy_needs import SITE_NEEDS, DeployNeeds
+from strongbox.operator_io.limited_read import read_file
 
 PACKAGE = "strongbox.deploys"
 
@@ -35,7 +36,7 @@ def _has_own_steps(path: str) -> bool:
 
 def _parse_file(path: str) -> ast.AST:
     try:
-        return ast.parse(Path(path).read_bytes())
+        return ast.parse(read_file(Path(path)))
     except (OSError, SyntaxError, ValueError):
         return ast.parse("")  # pyinfra reports the error
 

@@ -53,6 +53,15 @@ class ReleaseLine:
     def major(self) -> int:
         return int(self.name.partition(".")[0])
 
+    def describe_end_of_life(self, today: datetime.date) -> str:
+        """Return what follows the name of a release that is past its end of life, or else ""."""
+        if today <= self.end_of_life:
+            return ""
+        return (
+            f"is past its end of life (about {self.end_of_life:%Y-%m}, by strongbox's estimate), "
+            "so further fixes are uncertain"
+        )
+
 
 _KAFKA_3_9 = ReleaseLine(
     name="3.9",

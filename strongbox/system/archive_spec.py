@@ -18,6 +18,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from strongbox.operator_io.disk_cache import load_or_compute
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 
 SOFTWARE = "/opt/strongbox"
@@ -310,7 +311,7 @@ def _find_sha512(source: str, sha512: str | None) -> str:
             "setting"
         )
     try:
-        text = decode_text(file.read_bytes(), "replace")
+        text = decode_text(read_file(file), "replace")
     except OSError as error:
         raise ArchiveError(
             f"{file}: {error.strerror}: make this checksum file readable, or give the SHA-512 "

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
+from pydantic_core import from_json
+
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients.client_bundle import SIGNING_KEY, ClientCertIssuer
 from strongbox.roles.connect.files import USER, ConnectWorker
@@ -357,9 +359,13 @@ def load_connector_offsets(folder: str, connectors: Collection[str]) -> dict[str
                 "declared connector, or move it out of the directory"
             )
         try:
-            offsets[path.stem] = json.loads(decode_text(path.read_bytes()))
+            offsets[path.stem] = from_json(decode_text(read_file(path)))
             valid = [item["partition"] and item["offset"] for item in offsets[path.stem]["offsets"]]
-        except (OSError, ValueError, TypeError, KeyError):
+        except OSError as error:
+            raise SettingsError(
+                f"{key}: {path}: {error.strerror}: save only the connector's offsets in this file"
+            ) from None
+        except (ValueError, TypeError, KeyError):
             valid = []
         if not (valid and all(valid)):
             raise SettingsError(

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from strongbox.compliance import cryptoperiods
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import run_secret_command
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients import client_bundle
@@ -100,7 +101,7 @@ class ApplicationEncryption:
             if is_new:
                 private = signing_keys.generate_signing_key()
             elif key.exists():
-                private = self._require_current_key(issuer, key.read_bytes(), str(key))
+                private = self._require_current_key(issuer, read_file(key), str(key))
             else:
                 printed = run_secret_command(key_command, "signing key")
                 private = self._require_current_key(issuer, printed, "signing_key_command")
@@ -241,7 +242,7 @@ def read_bundle_location(folder: Path) -> str:
     there is no such bundle.
     """
     path = folder / MESSAGES
-    text = decode_text(path.read_bytes(), "replace") if path.exists() else ""
+    text = decode_text(read_file(path), "replace") if path.exists() else ""
     found = re.search(rf"^{KEY_FILE} = (.*)/{SIGNING_KEY}$", text, re.MULTILINE)
     return found[1] if found else ""
 

@@ -232,6 +232,15 @@ def test_new_with_zookeeper_declares_an_ensemble_and_kafka_3(operator, count, se
     assert [*operator.folder.glob("ca/**/zookeeper*")]
     ended(operator.run("clients", "issue", "orders", cwd=operator.folder), 0, "User:orders")
     ended(operator.run("ports", cwd=operator.folder), 0, "2182")
+    assert "Kafka 3.9, which is past its end of life" in output
+    readiness = operator.run("readiness", "maintained-kafka", cwd=operator.folder)
+    ended(readiness, 2, "Kafka 3.9 is past its end of life")
+
+
+def test_unencrypted_cluster_gets_no_date_of_a_key_that_it_does_not_use(operator):
+    options = "--disks", "one=none", "--weaker", "volumes_unencrypted"
+    ended(operator.new(*options, hosts=NAMES[:1]), 0)
+    assert "evidence_key_dates" not in runpy.run_path(operator.folder / "group_data/payments.py")
 
 
 def test_default_archive_for_zookeeper_is_apaches_kafka_3():

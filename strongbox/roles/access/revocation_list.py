@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl
@@ -96,7 +97,7 @@ def _read_file(path: Path) -> RevocationList:
             f"{path} is a symbolic link: find out who made it, and restore the file from Git"
         )
     try:
-        content = path.read_bytes()
+        content = read_file(path)
     except FileNotFoundError:
         return RevocationList(path)
     except OSError as error:

@@ -14,13 +14,13 @@ import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack
-from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 import webencodings
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import MIB
 from strongbox.roles.audit.host.event_fields import AuditEvent, Fields, is_event
 
 ORIGINAL_FIELDS = "_raw in Splunk, SyslogMessage in Sentinel, event.original in Elastic"
@@ -34,8 +34,12 @@ _WRITTEN = frozenset({
     "type_uid", "unmapped", "user",
 })  # fmt: skip
 _CSV_HEADER = re.compile(r"[^{\[]*\b(?:_raw|SyslogMessage|RawData|original|message|log)\b[^{]*")
-_DOCUMENT = re.compile(r"\s*(?:\[\s*\{?|\{)\s*")
-_LONGEST_CELL = 1 << 24
+# The start of an array, or of an indented object.
+_DOCUMENT = re.compile(r'\s*(?:\[\s*(?:[{"]|$)|\{\s*$)')
+_BETWEEN_ITEMS = re.compile(r"[\s,\[\]]*")
+# Of one line, row or JSON object. A file may have any size.
+_LONGEST_ITEM = 128 * MIB
+_TOO_LONG = f"one line or JSON object in it is larger than {_LONGEST_ITEM // MIB} MiB"
 
 
 class ExportError(OperatorError):
@@ -71,42 +75,64 @@ def _read_export_file(path: Path) -> Iterator[AuditEvent | None]:
         file: Any = stack.enter_context(path.open("rb"))
         if file.peek(2).startswith(b"\x1f\x8b"):
             file = stack.enter_context(gzip.open(file))
-        text = _read_lines(file)
-        first = next((line for line in text if line.strip()), "")
-        lines = chain([first], text)
-        if _DOCUMENT.fullmatch(first):
-            yield from _find_events_in_json_documents("".join(lines))
-        elif _CSV_HEADER.fullmatch(first) and not first.startswith("<"):
-            csv.field_size_limit(_LONGEST_CELL)
-            for row in csv.DictReader(lines, delimiter=max(",;\t", key=first.count)):
+        _, encoding = webencodings.decode(file.peek(2)[:2], "utf-8")
+        text = io.TextIOWrapper(file, encoding.name, errors="replace", newline="")
+        start = text.readline(MIB).removeprefix("\ufeff")
+        while start.isspace():
+            start = text.readline(MIB)
+        lines = _read_lines(start, text)
+        if _DOCUMENT.match(start):
+            for item in _read_json_items(start, text):
+                yield from _events_or_none_placeholder(_find_events_in_json_value(item))
+        elif _CSV_HEADER.fullmatch(start) and not start.startswith("<"):
+            csv.field_size_limit(_LONGEST_ITEM)
+            for row in csv.DictReader(lines, delimiter=max(",;\t", key=start.count)):
                 yield next(_find_events_in_json_value(row), None)
         else:
             for line in filter(str.strip, lines):
                 yield from _events_or_none_placeholder(_events_in_text(line))
 
 
-def _read_lines(file: Iterable[bytes]) -> Iterator[str]:
-    """Yield the lines of a file with their ends, without holding all of it in memory."""
-    rest = ""
-    for chunk in webencodings.iter_decode(file, "utf-8")[0]:
-        *lines, rest = io.StringIO(rest + chunk, newline="").readlines()
-        yield from lines
-    yield rest
+def _read_lines(start: str, text: TextIO) -> Iterator[str]:
+    """Yield the lines of a text with their ends. *start* has been read from it already."""
+    line = start
+    if not start.endswith(("\n", "\r")):
+        line += text.readline(_LONGEST_ITEM)
+    while line:
+        if len(line) > _LONGEST_ITEM:
+            raise ValueError(_TOO_LONG)
+        yield line
+        line = text.readline(_LONGEST_ITEM + 1)
+
+
+def _read_json_items(start: str, text: TextIO) -> Iterator[Any]:
+    """Yield the items of JSON arrays, and objects that follow each other as jq prints them."""
+    decoder = json.JSONDecoder()
+    buffer, position, open_arrays = start, 0, 0
+    while True:
+        between = _BETWEEN_ITEMS.match(buffer, position)
+        assert between is not None
+        open_arrays += between[0].count("[") - between[0].count("]")
+        try:
+            item, position = decoder.raw_decode(buffer, between.end())
+        except json.JSONDecodeError as error:
+            buffer, position = buffer[between.end() :], 0
+            if len(buffer) >= _LONGEST_ITEM:
+                raise ValueError(f"{_TOO_LONG}, or invalid") from None
+            # Doubling the buffer keeps the time in proportion to a long item.
+            if more := text.read(min(max(MIB, len(buffer)), _LONGEST_ITEM - len(buffer))):
+                buffer += more
+            elif buffer or open_arrays:
+                raise ValueError(f"its JSON is incomplete or invalid ({error.msg})") from None
+            else:
+                return
+        else:
+            yield item
 
 
 def _events_or_none_placeholder(events: Iterable[AuditEvent]) -> list[AuditEvent | None]:
     found: list[AuditEvent | None] = [*events]
     return found or [None]
-
-
-def _find_events_in_json_documents(text: str) -> Iterator[AuditEvent | None]:
-    """Read indented JSON: one document, or several in a row as jq prints them."""
-    decoder, blank, at = json.JSONDecoder(), re.compile(r"\s*"), 0
-    while (found := blank.match(text, at)) and found.end() < len(text):
-        value, at = decoder.raw_decode(text, found.end())
-        items = value if isinstance(value, list) else [value]
-        for item in items:
-            yield from _events_or_none_placeholder(_find_events_in_json_value(item))
 
 
 def _events_in_text(text: str) -> Iterator[AuditEvent]:

@@ -16,6 +16,7 @@ from cryptography import x509
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.operator_io.secret_source import SecretError, read_secret_file
 from strongbox.roles.audit.settings import AuditSettings
@@ -275,7 +276,7 @@ def _read_client_key_and_cert(file: str) -> bytes:
 def _read_ca_file(file: str) -> bytes:
     try:
         return keystores.encode_pem_certificates(
-            keystores.parse_certificates_any_format(Path(file).expanduser().read_bytes())
+            keystores.parse_certificates_any_format(read_file(Path(file).expanduser()))
         )
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error

@@ -24,6 +24,7 @@ from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import validate_principal_name
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients.oauth_config import (
@@ -475,7 +476,7 @@ def _read_own_key_file(client: BundleClient, target: Path) -> dict[str, bytes]:
     """Return the file with the client's own key, which a renewal keeps, by name; empty if none."""
     path = target / OWN
     if client.has_own_key and path.is_file() and not path.is_symlink():
-        return {OWN: path.read_bytes()}
+        return {OWN: read_file(path)}
     return {}
 
 
@@ -535,7 +536,7 @@ def _list_options_to_record(
 def read_bundle_mechanism(folder: Path) -> str:
     """Return the SASL mechanism of the bundle in a folder; empty if it cannot be read."""
     try:
-        return parse_client_properties((folder / JAVA).read_bytes()).get("sasl.mechanism", "")
+        return parse_client_properties(read_file(folder / JAVA)).get("sasl.mechanism", "")
     except (OSError, ValueError):
         return ""
 
@@ -545,7 +546,7 @@ def _read_store_password(folder: Path) -> str:
     path = folder / PASSWORD
     if path.is_symlink() or not path.is_file():
         return ""
-    found = re.fullmatch(rb"([\w-]{32})\s*", path.read_bytes())
+    found = re.fullmatch(rb"([\w-]{32})\s*", read_file(path))
     return found[1].decode() if found else ""
 
 
@@ -559,7 +560,7 @@ def _keep_edits_from_old_bundle(
     for path in (folder / name for name in (JAVA, JAVA_12, SPRING, LIBRDKAFKA)):
         # Skip a file that no client could read: it cannot have been in use.
         with suppress(FileNotFoundError, ValueError):
-            former.append(parse_client_properties(path.read_bytes()))
+            former.append(parse_client_properties(read_file(path)))
     chosen = [settings.get(COMPRESSION, "") for settings in former]
     compression = next(
         (value for value in chosen if value != recorded.compression), recorded.compression
@@ -857,7 +858,7 @@ def previous_bundle_install_path(
     """
     if location or options.out or options.location:
         return location or options.location, False
-    found = place.search(decode_text(file.read_bytes(), "replace") if file.exists() else "")
+    found = place.search(decode_text(read_file(file), "replace") if file.exists() else "")
     if not found or found[1] == str(file.parent.absolute()):
         return "", False
     return found[1], True
@@ -935,7 +936,7 @@ def _check_bundle_may_be_written(
             "move them away first"
         )
     properties = target / LIBRDKAFKA
-    text = decode_text(properties.read_bytes(), "replace") if properties.exists() else ""
+    text = decode_text(read_file(properties), "replace") if properties.exists() else ""
     found = _OWNER.search(text)
     if found and found[0] != owner:
         exists = "" if renew else " already exists, and"
@@ -951,7 +952,7 @@ def _check_bundle_may_be_written(
 def _format_valid_until_suffix(target: Path) -> str:
     file = target / (CERTIFICATE if is_bundle_for_csr(target) else KEYSTORE)
     try:
-        certificate = pki_keystores.parse_pem_certificates(file.read_bytes())[0]
+        certificate = pki_keystores.parse_pem_certificates(read_file(file))[0]
     except (OSError, StoreError):
         return ""
     return f", valid until {certificate.not_valid_after_utc:%Y-%m-%d}"

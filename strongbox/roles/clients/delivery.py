@@ -20,6 +20,7 @@ from typing import IO
 
 from strongbox.operator_io import atomic_write, unattended_command
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_definition import MASK
 from strongbox.operator_io.secret_source import find_command_problem
 from strongbox.operator_io.shell_syntax import suggest_shell
@@ -151,8 +152,8 @@ def deliver_and_record(
 def _run_delivery_command(declared: ClientDelivery, client: ClientIdentity, bundle: Path) -> str:
     """Return what went wrong, without the bundle's secrets; empty on success."""
     variables = {"STRONGBOX_BUNDLE": str(bundle), "STRONGBOX_CLIENT": client.bundle_name}
-    settings = parse_client_properties((bundle / LIBRDKAFKA).read_bytes())
-    passwords = (bundle / PASSWORD).read_bytes(), settings.get("sasl.password", "").encode()
+    settings = parse_client_properties(read_file(bundle / LIBRDKAFKA))
+    passwords = read_file(bundle / PASSWORD), settings.get("sasl.password", "").encode()
 
     def read_masked(file: IO[bytes]) -> bytes:
         text = unattended_command.read_command_output(file)

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from strongbox.engine.settings import SettingsError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.connectors.settings import (
@@ -134,9 +135,9 @@ def source_cluster_properties(item: Mirror) -> dict[str, str]:
     :raises SettingsError: if the bundle is missing or is not for mTLS.
     """
     try:
-        client = decode_text((Path(item.bundle) / _CLIENT).read_bytes())
+        client = decode_text(read_file(Path(item.bundle) / _CLIENT))
         properties = parse_java_properties(client)
-        trusted = decode_text((Path(item.bundle) / _TRUSTED).read_bytes())
+        trusted = decode_text(read_file(Path(item.bundle) / _TRUSTED))
     except (OSError, ValueError) as error:
         raise SettingsError(
             f"connect_mirrors: {item.bundle} is not a client bundle ({error}): create one with "

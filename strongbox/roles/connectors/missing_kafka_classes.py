@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from strongbox.operator_io.limited_read import MIB, read_file
 from strongbox.roles.connectors.host.unpack_plugin import JAR, ZIP, detect_archive_layout
 from strongbox.system.jar_contents import (
     list_class_files,
@@ -59,7 +60,7 @@ def find_missing_kafka_classes(plugin: str, is_jar: bool, kafka: str) -> list[st
 
 def _read_jars_in_archive(archive: str, kind: str) -> Iterator[bytes]:
     if kind == JAR:
-        yield Path(archive).read_bytes()
+        yield read_file(Path(archive), 512 * MIB)
     elif kind == ZIP:
         with zipfile.ZipFile(archive) as zipped:
             yield from (zipped.read(name) for name in zipped.namelist() if name.endswith(".jar"))

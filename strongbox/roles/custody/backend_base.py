@@ -23,6 +23,7 @@ from strongbox.operator_io.certificate_parser import (
     NoCertificateError,
     read_certificates,
 )
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody import backend_support
 from strongbox.roles.custody.key_inventory_entries import (
@@ -97,7 +98,7 @@ def read_pem_certificates_file(file: str, setting: str, wanted: str = _CA_FILE_C
     if not file:
         return ""
     try:
-        loaded = read_certificates(Path(file).expanduser().read_bytes())
+        loaded = read_certificates(read_file(Path(file).expanduser()))
     except OSError as error:
         raise CustodyError(
             f"{setting} {file}: {error.strerror}: set it to a readable file with {wanted}"

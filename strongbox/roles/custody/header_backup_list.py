@@ -24,6 +24,7 @@ from pathlib import Path
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
 
@@ -51,7 +52,7 @@ class HeaderBackupList:
         if self.path is None:
             return None
         try:
-            text = decode_text(self.path.read_bytes(), "replace")
+            text = decode_text(read_file(self.path), "replace")
         except FileNotFoundError:
             return None
         except OSError as error:
@@ -114,7 +115,7 @@ class HeaderBackupList:
         if self.path is None:
             return {}
         try:
-            text = decode_text(self.path.with_suffix(_DATES_SUFFIX).read_bytes(), "replace")
+            text = decode_text(read_file(self.path.with_suffix(_DATES_SUFFIX)), "replace")
         except OSError:
             return {}
         # After a merge conflict, the earliest date counts.

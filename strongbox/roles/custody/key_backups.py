@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.links import refuse_links
 from strongbox.roles.custody import header_backup_list, key_backup_file
 from strongbox.roles.custody.header_backup_list import HeaderBackupList
@@ -136,7 +137,7 @@ class KeyBackupStore:
         for metadata in self._iter_backups(context):
             paths.append(self._get_hidden_path(metadata))
             with translate_backup_os_errors(metadata.path):
-                atomic_write.write_atomically(paths[-1], metadata.path.read_bytes())
+                atomic_write.write_atomically(paths[-1], read_file(metadata.path))
         return paths
 
     def _get_hidden_path(self, metadata: KeyBackupMetadata) -> Path:

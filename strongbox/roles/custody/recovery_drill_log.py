@@ -15,8 +15,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from pydantic import TypeAdapter, ValidationError
+from pydantic_core import from_json
 
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.links import refuse_links
 from strongbox.roles.custody.key_backup_file import KeyBackupError, translate_backup_os_errors
 
@@ -66,9 +68,9 @@ def _read_section(
     with translate_backup_os_errors(path):
         if not path.exists():
             return {}
-        data = path.read_bytes()
+        data = read_file(path)
     try:
-        return adapter.validate_python({"keys": {}, **json.loads(data)}[section])
+        return adapter.validate_python({"keys": {}, **from_json(data)}[section])
     except (ValueError, KeyError, TypeError, ValidationError):
         raise KeyBackupError(
             f"{path} is damaged: restore it (the record of an operator's key tests) from version "

@@ -41,10 +41,9 @@ def list_ageing_warnings(
             )
     for version, hosts in versions.get("kafka", {}).items():
         # `service.faults` is unknown for an unsupported line.
-        if (line := find_line(version)) and today > line.end_of_life:
+        if (line := find_line(version)) and (problem := line.describe_end_of_life(today)):
             warnings.append(
-                f"{abbreviate(hosts, 3)}: Kafka {version} is past its end of life (about "
-                f"{line.end_of_life:%Y-%m}, by strongbox's estimate), so further fixes are "
-                "uncertain: see `strongbox help upgrade-kafka`"
+                f"{abbreviate(hosts, 3)}: Kafka {version} {problem}: see `strongbox help "
+                "upgrade-kafka`"
             )
     return warnings

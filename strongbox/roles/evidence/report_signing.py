@@ -11,6 +11,7 @@ from pathlib import Path
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import escape_unprintable
 
 SUMS = "SHA256SUMS"
@@ -58,7 +59,7 @@ class ReportSigning:
         The reports cannot tell when signing began, as their signatures can be removed.
         """
         path = Path(self.signers).expanduser()
-        text = path.read_text("utf-8-sig", errors="replace") if path.is_file() else ""
+        text = read_file(path).decode("utf-8-sig", errors="replace") if path.is_file() else ""
         try:
             days = [datetime.date.fromisoformat(day.strip()) for day in _START.findall(text)]
         except ValueError:
@@ -81,7 +82,7 @@ class ReportSigning:
     def sign_folder(self, folder: Path, time: datetime.datetime) -> None:
         """Write the signature of a report's checksums, and check that it would be accepted."""
         key = Path(self.key).expanduser().absolute()
-        done = _run_ssh_keygen("-Ysign", "-f", key, stdin=(folder / SUMS).read_bytes())
+        done = _run_ssh_keygen("-Ysign", "-f", key, stdin=read_file(folder / SUMS))
         if done.returncode:
             reason = escape_unprintable(" ".join(done.stderr.decode(errors="replace").split()))
             raise SigningError(
@@ -111,7 +112,7 @@ class ReportSigning:
         common = ("-f", self._find_signers_file(), "-s", (folder / SIGNATURE).absolute(), when)
         found = _run_ssh_keygen("-Yfind-principals", *common)
         names, errors = found.stdout.decode(errors="replace"), found.stderr
-        sums = (folder / SUMS).read_bytes()
+        sums = read_file(folder / SUMS)
         for name in names.splitlines():
             done = _run_ssh_keygen("-Yverify", *common, "-I", name, stdin=sums)
             if not done.returncode:
@@ -133,7 +134,7 @@ class ReportSigning:
 
     def _describe_signers_problem(self, errors: bytes) -> str:
         """Return why a key that may be listed is refused, given ssh-keygen's errors; or nothing."""
-        content = self._find_signers_file().read_bytes()
+        content = read_file(self._find_signers_file())
         if b"\0" in content:
             return "OpenSSH does not read that file's encoding; save it as UTF-8"
         for words, problem in _LINE_PROBLEMS.items():

@@ -13,6 +13,7 @@ from typing import Annotated, NamedTuple
 
 from pydantic import Field, TypeAdapter, ValidationError
 
+from strongbox.operator_io.limited_read import REPORT_LIMIT, FileTooLargeError, read_file
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report_signing import SIGNATURE, SUMS, ReportSigning, SigningError
 
@@ -179,6 +180,8 @@ def _load_verified_report(folder: Path, signing: ReportSigning | None) -> Stored
 
 
 def _describe_error(error: Exception) -> str:
+    if isinstance(error, FileTooLargeError):
+        return str(error)  # which of the report's files it is
     return (error.strerror if isinstance(error, OSError) else str(error)) or type(error).__name__
 
 
@@ -215,7 +218,7 @@ def _find_broken_links(
 
 def _digest_sums(folder: Path) -> str:
     try:
-        return hashlib.sha256((folder / SUMS).read_bytes()).hexdigest()
+        return hashlib.sha256(read_file(folder / SUMS)).hexdigest()
     except OSError:
         return ""
 
@@ -257,9 +260,9 @@ def _load_report(folder: Path) -> StoredReport:
 
     :raises ValueError: with the reason why the report cannot be trusted.
     """
-    data = (folder / "report.json").read_bytes()
+    data = read_file(folder / "report.json", REPORT_LIMIT)
     digest = hashlib.sha256(data).hexdigest()
-    sums = (folder / SUMS).read_text().splitlines()
+    sums = read_file(folder / SUMS).decode().splitlines()
     if f"{digest}  report.json" not in sums:
         with_lf = hashlib.sha256(data.replace(b"\r\n", b"\n")).hexdigest()
         if f"{with_lf}  report.json" in sums:
@@ -303,7 +306,9 @@ def _verify_other_checksums(
     listed = {name: digest for digest, _, name in (line.partition("  ") for line in sums)}
     for name in ("report.html", *stated):
         path = folder / name
-        actual = hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else None
+        actual = None
+        if path.exists():
+            actual = hashlib.sha256(read_file(path, REPORT_LIMIT)).hexdigest()
         if name in listed and actual != listed[name] and (actual or name in stated):
             raise _modified_file_error(name, SUMS)
         if actual and stated.get(name) not in (None, actual):

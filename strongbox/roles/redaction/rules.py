@@ -18,6 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 
 from strongbox.operator_io.kafka_error_codes import KAFKA_ERROR, KAFKA_ERROR_CODES
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_definition import MASK, SECRET_WORD
 from strongbox.operator_io.text import decode_text
 from strongbox.system.possessive_regex import compile_possessive_pattern
@@ -184,10 +185,15 @@ def _fill_placeholders(rule: RedactionRule) -> RedactionRule:
 
 def _read_rules_file(path: Path) -> list[RedactionRule]:
     try:
-        content = yaml.safe_load(decode_text(path.read_bytes()))
+        content = yaml.safe_load(decode_text(read_file(path)))
     except OSError as error:
         raise RedactionRuleError(
             f"{path}: {error.strerror}: name a readable YAML file of rules (see `strongbox help "
+            "log-redaction`)"
+        ) from None
+    except RecursionError:
+        raise RedactionRuleError(
+            f"{path} is nested too deeply: give a list of rules (see `strongbox help "
             "log-redaction`)"
         ) from None
     except (yaml.YAMLError, ValueError) as error:

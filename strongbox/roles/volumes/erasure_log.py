@@ -21,6 +21,7 @@ from pydantic import TypeAdapter
 
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.links import refuse_links
 
 _FILE, _SUMS, _SIGNATURE = "erasure.json", "SHA256SUMS", "SHA256SUMS.sig"
@@ -125,7 +126,7 @@ class ErasureLog:
         for path in sorted(self.folder.glob(f"{_UNFINISHED}*/{_FILE}")):
             self._refuse_links(path)
             try:
-                record = _RECORD.validate_json(path.read_bytes())
+                record = _RECORD.validate_json(read_file(path))
             except (OSError, ValueError):
                 record = None
             # In another folder, it would outlast `begin`, and be signed in place of the real one.
@@ -144,7 +145,7 @@ class ErasureLog:
         records = []
         for folder in self.list_finished():
             with suppress(OSError, ValueError):  # `strongbox evidence` reports it
-                records.append(_RECORD.validate_json((folder / _FILE).read_bytes()))
+                records.append(_RECORD.validate_json(read_file(folder / _FILE)))
         newest_first = reversed([*records, *self.list_unfinished()])
         return next(
             (
@@ -192,7 +193,7 @@ class ErasureLog:
         :raises ValueError: with the reason why it is no evidence.
         """
         try:
-            content, sums = (folder / _FILE).read_bytes(), (folder / _SUMS).read_bytes()
+            content, sums = read_file(folder / _FILE), read_file(folder / _SUMS)
         except OSError as error:
             raise ValueError(f"{error.filename}: {error.strerror}") from None
         if sums != _render_sums(content):

@@ -30,6 +30,7 @@ from pyinfra.connectors.sshuserclient import client as ssh_client
 
 from strongbox.engine import pyinfra_patches
 from strongbox.operator_io._child_process import start_child
+from strongbox.operator_io.limited_read import read_file
 from strongbox.runtime.ssh import algorithms
 from strongbox.runtime.ssh.config import (
     DEFAULT_IDENTITY_FILES,
@@ -314,7 +315,7 @@ class _OrderedAgent(Agent):
 def _read_public_key_blobs(files: Collection[str]) -> Iterator[bytes]:
     for file in files:
         with suppress(OSError, ValueError, IndexError):
-            yield b64decode(Path(file).read_text().split()[1])
+            yield b64decode(read_file(Path(file)).decode().split()[1])
 
 
 def _make_paramiko_key_arguments(
@@ -345,7 +346,7 @@ def _make_paramiko_key_arguments(
 
 def _read_certificate_public_key(certificate: str) -> str:
     """Return the public key that an SSH certificate file certifies, in base64."""
-    identity = formats.load_ssh_public_identity(Path(certificate).read_bytes())
+    identity = formats.load_ssh_public_identity(read_file(Path(certificate)))
     key = identity.public_key() if isinstance(identity, formats.SSHCertificate) else identity
     return key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1].decode()
 

@@ -22,6 +22,7 @@ from urllib.parse import urlsplit
 from paramiko import SSHException
 
 from strongbox.operator_io._child_process import run_until_exit
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.runtime.ssh import algorithms
 
@@ -421,7 +422,7 @@ class _ConfigCopier:
         paths = [*files]
         for path in paths:  # the list grows meanwhile
             paths += [included for included in self._includes[path] if included not in paths]
-        texts = (self._copies[path].read_text(errors="surrogateescape") for path in paths)
+        texts = (read_file(self._copies[path]).decode(errors="surrogateescape") for path in paths)
         return any(map(_SECOND_PASS.search, texts))
 
     def _copy(self, file: Path) -> Path:
@@ -431,7 +432,7 @@ class _ConfigCopier:
         copy = self._copies[file] = Path(self._folder, str(len(self._copies)))
         text = ""
         with suppress(OSError, ValueError):
-            text = decode_text(file.read_bytes(), "surrogateescape")
+            text = decode_text(read_file(file), "surrogateescape")
         text = _INCLUDE.sub(lambda line: self._rewrite_include(line, file), text)
         # OpenSSH takes the home directory from the passwd entry, not from $HOME.
         if self.home != self.passwd_home:

@@ -19,6 +19,7 @@ from typing import Any
 from paramiko import HostKeys, PKey, SSHException
 from paramiko.hostkeys import HostKeyEntry
 
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 
 _CERT_AUTHORITY, _REVOKED = "@cert-authority", "@revoked"
@@ -136,7 +137,7 @@ def load_known_hosts(files: tuple[str, ...]) -> KnownHosts:
     entries: list[KnownHostsEntry] = []
     for file in files:
         try:
-            text = decode_text(Path(file).read_bytes(), "replace")
+            text = decode_text(read_file(Path(file)), "replace")
         except FileNotFoundError:
             continue
         except (OSError, ValueError) as error:

@@ -10,6 +10,7 @@ import subprocess
 from pathlib import Path
 
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.operator_io.limited_read import read_file
 from strongbox.roles.evidence.report_signing import NAMESPACE, ReportSigning, SigningError
 
 _LINE = re.compile(r"\s*[^#\s]\S*\s+(?P<options>.*?)\b(ssh|ecdsa|sk)-\S+\s+(?P<key>AAAA[\w+/]+=*)")
@@ -18,7 +19,7 @@ _LINE = re.compile(r"\s*[^#\s]\S*\s+(?P<options>.*?)\b(ssh|ecdsa|sk)-\S+\s+(?P<k
 def list_fingerprints(signing: ReportSigning) -> set[str]:
     """Return the SHA-256 fingerprints of the keys that may sign a report today."""
     path = Path(signing.signers).expanduser()
-    text = path.read_text("utf-8-sig", errors="replace") if path.is_file() else ""
+    text = read_file(path).decode("utf-8-sig", errors="replace") if path.is_file() else ""
     fingerprints = set()
     for line in filter(None, map(_LINE.match, text.splitlines())):
         options = dict(re.findall(r'([a-z-]+)="([^"]*)"', line["options"]))

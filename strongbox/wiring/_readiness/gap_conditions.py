@@ -12,6 +12,7 @@ from strongbox.engine.host_identity import list_pin_paths
 from strongbox.engine.recommendations import is_no_operation, judge_remote_server
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io import git
+from strongbox.operator_io.limited_read import read_file
 from strongbox.roles.kafka.settings import ClientListener
 from strongbox.roles.tls.pki import trust_anchor
 from strongbox.roles.tls.pki.cluster_cas import (
@@ -53,7 +54,7 @@ def _submits_csrs_by_hand(cluster: Cluster) -> bool | None:
 
 def _may_import_late(_cluster: Cluster) -> bool | None:
     config = Path("config.py")
-    text = config.read_bytes() if config.is_file() else b""
+    text = read_file(config) if config.is_file() else b""
     return False if re.search(rb"(?m)^(from|import) strongbox\b", text) else None
 
 

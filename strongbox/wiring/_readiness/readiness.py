@@ -25,13 +25,16 @@ from strongbox.engine.recommendations import Recommended, judge_server
 from strongbox.engine.settings import RoleSettings, SettingsError
 from strongbox.inventory.cluster import ROLES, Cluster
 from strongbox.operator_io import git
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError, KeyContext
+from strongbox.roles.kafka.supported_releases import find_release_by_file_name
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
+from strongbox.services.release_lines import LINES, ZOOKEEPER_LINE
 from strongbox.wiring._readiness import _signers
 from strongbox.wiring._readiness._cluster_origin import FIRST_RELEASE, NO_TAKEOVER
 from strongbox.wiring._readiness.gap_conditions import (
@@ -53,6 +56,7 @@ EARLIER_RELEASES = "skipped-upgrade-steps"
 #: The ID of the question that a folder outside Git gets.
 FOLDER_IN_GIT = "folder-in-git"
 #: Up to this rank, an open item risks the data or an outage.
+_KAFKA_RELEASE = "maintained-kafka"
 _LAST_REQUIRED_RANK = 20
 #: The known gaps that stand for a required step of an upgrade.
 _UPGRADE_STEPS = ("unconverted-ca-directory", "unlisted-client-records")
@@ -155,6 +159,7 @@ def assess_readiness(
         _assess_redundancy(cluster, places),
         *_assess_key_holders(cluster, places),
         _assess_renewal(pipeline_problems),
+        *_assess_kafka_release(cluster),
         *_assess_key_dates(cluster, places),
         *_assess_former_hosts(cluster),
         *_ask_about_version_control(),
@@ -285,7 +290,7 @@ def _refine_host_identity(found: _Assessment) -> None:
     def is_enrolled(name: str) -> bool:
         paths = list_pin_paths(name, found.places.get_data(name))
         try:
-            return bool(normalize_certificate(next(filter(Path.exists, paths)).read_bytes()))
+            return bool(normalize_certificate(read_file(next(filter(Path.exists, paths)))))
         except (StopIteration, OSError, ValueError):
             return False
 
@@ -616,6 +621,34 @@ def _assess_key_holders(cluster: Cluster, places: SettingPlaces) -> Iterator[Ite
     yield _conclude(item, problems, steps)
 
 
+def _assess_kafka_release(cluster: Cluster) -> Iterator[Item]:
+    """Yield an open item if a broker's declared Kafka is past its end of life, and strongbox
+    supports a later one.
+    """
+    archives = {node.kafka.archive for node in cluster.brokers.values() if node.kafka}
+    releases = filter(None, map(find_release_by_file_name, archives))
+    lines = [ZOOKEEPER_LINE] if cluster.zookeepers else [LINES[it.name] for it in releases]
+    last_end = max(line.end_of_life for line in LINES.values())
+    problems = {
+        f"Kafka {line.name} {problem}"
+        for line in lines
+        if line.end_of_life < last_end and (problem := line.describe_end_of_life(today_utc()))
+    }
+    if not problems:
+        return
+    item = Item(
+        id=_KAFKA_RELEASE,
+        rank=21,
+        title="Run a maintained Kafka release",
+        why="A vulnerability in an unmaintained release may never be fixed.",
+        page="upgrade-kafka",
+    )
+    steps: list[Step] = ["Install the newest supported release, or upgrade to it."]
+    if cluster.zookeepers:
+        steps.insert(0, "Kafka 4 has no ZooKeeper: use KRaft, or migrate to it.")
+    yield _conclude(item, sorted(problems), steps)
+
+
 def _assess_key_dates(cluster: Cluster, places: SettingPlaces) -> Iterator[Item]:
     node = cluster.any_host
     periods = node.evidence.cryptoperiods
@@ -815,7 +848,8 @@ def _add_risk(items: list[Item], risk: Risk) -> None:
 
 
 def _validate_accepted_ids(cluster: Cluster) -> None:
-    known = {_RENEWAL, _FORMER_HOSTS, FOLDER_IN_GIT, *(item.id for item in list_all_questions())}
+    known = {_RENEWAL, _FORMER_HOSTS, _KAFKA_RELEASE, FOLDER_IN_GIT}
+    known |= {item.id for item in list_all_questions()}
     known |= {gap.id for gap in list_known_gaps()}
     errors = []
     for name in cluster.any_host.evidence.accepted:

@@ -17,6 +17,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.key_services._settings_model import KINDS, KeyServiceSettings
 from strongbox.roles.tls.key_services.key_service_base import (
@@ -92,7 +93,7 @@ def generate_key_reference(path: Path, cluster: str, kind: str) -> KeyReference:
 
 def read_key_reference(path: Path, cluster: str) -> KeyReference:
     try:
-        content = json.loads(decode_text(path.read_bytes()))
+        content = json.loads(decode_text(read_file(path)))
         kind, identifier = content["service"], content["id"]
         if (
             content["format"] == _FORMAT

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import ctypes
-import json
 import shutil
 import struct
 from contextlib import suppress
 from pathlib import Path
+
+from pydantic_core import from_json
 
 from strongbox.operator_io.secret_source import SecretError, SecretSource, read_secret_text
 
@@ -47,7 +48,7 @@ def _find_problem(pin: str, shortest: int, longest: int) -> str:
     if not pin.isprintable():
         return "has more than one line or invisible characters"
     with suppress(ValueError):
-        if pin[0] in '{["' and json.loads(pin) is not None:
+        if pin[0] in '{["' and from_json(pin) is not None:
             return "is JSON or in quotes"
     if len(pin.encode()) < shortest:
         return f"is shorter than the token's minimum of {shortest} bytes"

@@ -17,10 +17,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import MIB, read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki.private_keys import PublicKey
 
-_MAX_BYTES = 1 << 20
 _RSA_BITS, _RSA_EXPONENT = range(2048, 8193), 65537
 _CURVES = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
 # SHA-1 is certreq's default. The signature only shows that the sender has the key.
@@ -56,8 +56,7 @@ def load_client_public_key(path: Path) -> PublicKey:
     :raises ClientCsrError: unless it is one CSR, signed by a key that clients and brokers support.
     """
     try:
-        with path.open("rb") as file:
-            data = file.read(_MAX_BYTES + 1)
+        data = read_file(path, MIB)
     except OSError as error:
         raise ClientCsrError(f"{path}: {error.strerror}: {_ASK}") from None
     try:
@@ -67,8 +66,6 @@ def load_client_public_key(path: Path) -> PublicKey:
 
 
 def _load_request(data: bytes) -> x509.CertificateSigningRequest:
-    if len(data) > _MAX_BYTES:
-        raise ClientCsrError(f"is too large for a CSR: {_ASK}")
     with suppress(ValueError, x509.InvalidVersion):
         return x509.load_der_x509_csr(data)
     try:

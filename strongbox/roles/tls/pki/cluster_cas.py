@@ -35,6 +35,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text, strip_invisible
 from strongbox.roles.tls.key_services import ca_key_reference
 from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
@@ -412,7 +413,7 @@ def _read_ca_certificate(
 ) -> x509.Certificate:
     """Read a CA certificate, and check that it is self-signed and has the expected subject."""
     try:
-        certificate = _parse_self_signed(path.read_bytes())
+        certificate = _parse_self_signed(read_file(path))
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
         certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except OSError as error:
@@ -442,7 +443,7 @@ def _read_chains(
             return {}
         for path in folder.iterdir():
             if match := re.fullmatch(rf"{ca_id}\.([1-9][0-9]*)\.crt", path.name):
-                found = chains[int(match[1])] = keystores.parse_pem_certificates(path.read_bytes())
+                found = chains[int(match[1])] = keystores.parse_pem_certificates(read_file(path))
                 if len(found) < 2 or found[0].public_key() != own.public_key():
                     raise CaError(f"{path} is not a chain of {ca_id}: restore it from Git")
     except OSError as error:
@@ -591,7 +592,7 @@ def decrypt_ca_key_with_label(path: Path, passphrase: Passphrase) -> tuple[Priva
     generation; the label may be empty.
     """
     try:
-        data = path.read_bytes()
+        data = read_file(path)
     except FileNotFoundError:
         raise CaMissingError(f"{path} is missing: restore it from a backup") from None
     except OSError as error:

@@ -36,6 +36,7 @@ from cryptography.x509.verification import (
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.roles.tls.pki import keystores, private_keys, unsupported_algorithms
 from strongbox.roles.tls.pki.certificate_profiles import LeafSpec, parse_san
 from strongbox.roles.tls.pki.csr_validation import UndeclaredCsrError, parse_declared_csr
@@ -325,7 +326,7 @@ def read_external_roots(authorities: Path, now: datetime.datetime) -> Chain:
     """
     path = authorities / FOLDER / ROOTS
     try:
-        certificates = keystores.parse_certificates_any_format(path.read_bytes())
+        certificates = keystores.parse_certificates_any_format(read_file(path))
     except FileNotFoundError:
         return ()
     except (OSError, StoreError) as error:
@@ -351,7 +352,7 @@ def read_external_client_cas(file: str) -> Chain:
     """
     path = Path(file).expanduser()
     try:
-        certificates = keystores.parse_certificates_any_format(path.read_bytes())
+        certificates = keystores.parse_certificates_any_format(read_file(path))
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise ExternalCaError(
@@ -400,7 +401,7 @@ def load_external_ca_csr_exchange(
 
 def _read_file_or_empty(path: Path) -> bytes:
     try:
-        return path.read_bytes()
+        return read_file(path)
     except FileNotFoundError:
         return b""
     except OSError as error:

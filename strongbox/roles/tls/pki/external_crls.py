@@ -17,12 +17,12 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import FileTooLargeError, read_file
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW
 from strongbox.roles.tls.pki.external_ca import is_signed_by_another_key
 
 _MAX_ENTRIES = 250_000
-_MAX_MIB = 32
 _MAX_SERIAL_DIGITS = 64
 # A CA's new key may revoke what its former key signed. But a short serial may be from a counter
 # that started again.
@@ -391,12 +391,11 @@ def _is_revoked_by(other: x509.Certificate, ca: x509.Certificate, serials: set[s
 
 def _read_crls(file: str) -> list[x509.CertificateRevocationList]:
     try:
-        with Path(file).expanduser().open("rb") as stream:
-            data = stream.read((_MAX_MIB << 20) + 1)
+        data = read_file(Path(file).expanduser())
+    except FileTooLargeError as error:
+        raise CrlError(f"{file}: {error.strerror}: have the CA drop expired entries") from None
     except OSError as error:
         raise CrlError(f"{file}: {error.strerror}: {_GET_COMPLETE}, and save it there") from None
-    if len(data) > _MAX_MIB << 20:
-        raise CrlError(f"{file} is larger than {_MAX_MIB} MiB: have the CA drop expired entries")
     with suppress(*_PARSING_ERRORS):
         return [_parse_crl(data)]
     is_json = False

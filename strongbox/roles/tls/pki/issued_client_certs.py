@@ -35,6 +35,7 @@ from cryptography.x509.oid import NameOID
 from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.links import refuse_links
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.pki import keystores
@@ -354,10 +355,10 @@ def _read_records(files: Iterable[tuple[Path, re.Match[str]]]) -> Iterator[Clien
 
 def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:
     try:
-        data = path.read_bytes()
+        data = read_file(path)
         certificate, *trusts = keystores.parse_pem_certificates(data)
         local = _local_out_path(path)
-        local_data = local.read_bytes() if local.exists() else b""
+        local_data = read_file(local) if local.exists() else b""
     except (OSError, StoreError) as error:
         reason = getattr(error, "strerror", None) or error
         raise IssuedRecordError(

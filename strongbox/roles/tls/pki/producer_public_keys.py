@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import base64
 import datetime
-import json
 import re
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
+from pydantic_core import from_json
 
 from strongbox.compliance.crypto_assets import make_asset_id
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 
 _PEM = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?")
@@ -42,7 +43,7 @@ def load_writer_public_keys(folder: Path, writer: str) -> list[ec.EllipticCurveP
     if not path.exists():
         return []
     try:
-        data = decode_text(path.read_bytes()).encode()
+        data = decode_text(read_file(path)).encode()
         parsed = [load_pem_public_key(item) for item in _PEM.findall(data)]
     except (OSError, ValueError):
         parsed = []
@@ -75,7 +76,7 @@ def key_dates_file_path(folder: Path, writer: str) -> Path:
 def read_signing_key_dates(folder: Path, writer: str) -> dict[str, datetime.date]:
     """Return the recorded creation date of each of a writer's keys, by `signing_key_id`."""
     try:
-        stored = json.loads(key_dates_file_path(folder, writer).read_bytes())
+        stored = from_json(read_file(key_dates_file_path(folder, writer)))
         return {key: datetime.date.fromisoformat(day) for key, day in stored.items()}
     except (OSError, ValueError, TypeError, AttributeError):
         return {}  # the keys are then of unknown age

@@ -14,6 +14,7 @@ from cryptography import x509
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.links import refuse_links
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
@@ -122,7 +123,7 @@ def _read_text(path: Path) -> str:
             raise ValueError("it is a symbolic link")
         if path.stat().st_size > _MAX_MIB << 20:
             raise ValueError(f"it is larger than {_MAX_MIB} MiB")
-        return decode_text(path.read_bytes())
+        return decode_text(read_file(path))
     except FileNotFoundError:
         return ""
     except (OSError, ValueError) as error:

@@ -45,6 +45,7 @@ from urllib.parse import quote, unquote
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, decode_text
 from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
 from strongbox.roles.tls.pki import external_ca, issued_client_certs, producer_public_keys
@@ -216,7 +217,7 @@ def read_anchor(path: Path, skip_damage: bool = False) -> TrustAnchor | None:
         if not (path / MAIN_FILE).exists():
             return None
         for file in path.glob("[!.]*.txt"):
-            for line in decode_text(file.read_bytes(), "replace").splitlines():
+            for line in decode_text(read_file(file), "replace").splitlines():
                 if line.startswith(("<<<<<<<", ">>>>>>>")):
                     in_conflict = line.startswith("<")
                 if line.startswith(_KINDS):
@@ -248,7 +249,7 @@ def write_anchor(path: Path, entries: Iterable[str]) -> None:
         texts[".gitignore"] = f"/.gitignore\n/{_LOCAL_FILE}\n"
     for name in sorted(texts, key=lambda name: (name == MAIN_FILE, name)):
         file, data = path / name, texts[name].encode()
-        if not file.exists() or file.read_bytes().splitlines() != data.splitlines():
+        if not file.exists() or read_file(file).splitlines() != data.splitlines():
             atomic_write.write_atomically(file, data, 0o644)
 
 
@@ -256,7 +257,7 @@ def read_list(path: Path, kind: str, subject: str) -> set[str]:
     """Return the values that the anchor in *path* lists for a subject."""
     file = locate_list(path, kind, subject)
     try:
-        lines = decode_text(file.read_bytes(), "replace").splitlines()
+        lines = decode_text(read_file(file), "replace").splitlines()
     except FileNotFoundError:
         return set()
     except (OSError, ValueError) as error:
@@ -276,7 +277,7 @@ def write_list(path: Path, kind: str, subject: str, values: Iterable[str]) -> No
             if file.exists():
                 confirm_before_change()
                 file.unlink()
-        elif not file.exists() or file.read_bytes().splitlines() != data.splitlines():
+        elif not file.exists() or read_file(file).splitlines() != data.splitlines():
             confirm_before_change()
             file.parent.mkdir(parents=True, exist_ok=True)
             atomic_write.write_atomically(file, data, 0o644)

@@ -12,6 +12,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
+from strongbox.operator_io.limited_read import read_file
 from strongbox.roles.tls.pki import external_ca, trust_anchor
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.pki.trust_anchor import TrustError
@@ -41,7 +42,7 @@ def require_own_ca_requests(folder: Path, cas: ClusterCas) -> None:
     keys = [ca.public_key() for ca in cas.all_certificates()]
     for path in sorted(folder.glob("[!.]*.csr")):
         try:
-            request = x509.load_pem_x509_csr(path.read_bytes())
+            request = x509.load_pem_x509_csr(read_file(path))
             is_own = request.is_signature_valid and request.public_key() in keys
         except (OSError, ValueError, UnsupportedAlgorithm):
             is_own = False
@@ -60,7 +61,7 @@ def require_listed_csrs(folder: Path, anchor: Path) -> list[Path]:
     unlisted = []
     for path in sorted((folder / external_ca.FOLDER).glob("[!.]*.csr")):
         try:
-            digest = _hash_csr(path.read_bytes())
+            digest = _hash_csr(read_file(path))
         except OSError as error:
             raise TrustError(f"{path}: {error.strerror}: make it a readable file") from None
         listed = trust_anchor.read_list(anchor, _KIND, path.name)

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from strongbox.cli.audit_commands import audit
 from strongbox.cli.common import build_table
-from strongbox.roles.audit import event_format
+from strongbox.roles.audit import event_format, exported_event_parser
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.journal_to_events import entry_to_event
@@ -95,6 +95,19 @@ def test_each_siem_export_format_can_be_searched_and_verified(run, name):
     assert (code, output.splitlines()[: len(TEXTS)]) == (0, TEXTS)
     code, output = run("check", EXPORTS[name])
     assert (code, "8 events" in output, "hash chain intact" in output) == (0, True, True)
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+def test_array_is_read_item_by_item_and_may_exceed_the_limit_of_one(run, monkeypatch, indent):
+    monkeypatch.setattr(exported_event_parser, "MIB", 100)
+    monkeypatch.setattr(exported_event_parser, "_LONGEST_ITEM", 4000)
+    export = json.dumps([{"_raw": text} for text in TEXTS * 9], indent=indent)
+    assert len(export) > 8000
+    assert run("check", export) == run("check", TEXTS)
+    code, output = run("check", export[:-1])
+    assert code == 1 and "its JSON is incomplete" in output
+    code, output = run("check", json.dumps([{"_raw": "x" * 4000}], indent=indent))
+    assert code == 1 and "one line or JSON object in it is larger" in output
 
 
 def test_file_search_has_no_default_time_limit(run):

@@ -208,6 +208,8 @@ PLACE = '{"offsets": [{"partition": {"server": "shop"}, "offset": {"lsn": 9}}]}'
         ({"shop": "{}"}, "no valid offsets: stop the connector on the old workers, and save their"),
         ({"shop": '{"offsets": []}'}, "contains no valid offsets"),
         ({"shop": "<html>"}, "contains no valid offsets"),
+        ({"shop": "[" * 100_000}, "contains no valid offsets"),
+        ({"shop": PLACE.ljust(33 << 20)}, "shop.json: it is larger than 32 MiB"),
         ({"shop": PLACE.replace('{"lsn": 9}', "null")}, "contains no valid offsets"),
     ],
 )

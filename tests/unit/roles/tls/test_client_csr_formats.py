@@ -138,7 +138,7 @@ def test_openssl_request_is_read(key, tmp_path, script):
     ("script", "message"),
     [
         ("true", "holds no CSR"),
-        ("head -c 2000000 /dev/zero", "too large"),
+        ("head -c 2000000 /dev/zero", "larger than 1 MiB"),
         ("cat key", "private key"),
         (f"{REQUEST} -key key; cat key", "private key"),
         ("openssl pkey -in key -outform DER", "must stay with its owner"),

@@ -95,7 +95,7 @@ _REFUSED = {
         extension=x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3"), b"\5\0")
     ),
     "more than 3 entries": CA.crl(1, 2, 3, 4),
-    "larger than 1 MiB": bytes(2 << 20),
+    "larger than 32 MiB": bytes(33 << 20),
     "is cut short": CA.crl() + CA.crl()[:-40],
     "is not a version 2 CRL": b"<html>Sign in</html>",
     "complete, current CRL": b"",
@@ -105,7 +105,6 @@ _REFUSED = {
 @pytest.mark.parametrize("reason", _REFUSED)
 def test_refused_crl_changes_nothing(site, monkeypatch, reason):
     monkeypatch.setattr(external_crls, "_MAX_ENTRIES", 3)
-    monkeypatch.setattr(external_crls, "_MAX_MIB", 1)
     before = site.host.read_bytes()
     site.crl.write_bytes(_REFUSED[reason])
     assert (site.sync(), site.host.read_bytes()) == ([], before)
