@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import sys
-from dataclasses import asdict, astuple, fields
+from dataclasses import fields
 
 import click
 
@@ -34,12 +34,12 @@ def ports(inventory: str, as_json: bool) -> None:
     ssh_ports = {host.name: int(host.data.get("ssh_port") or 22) for host in hosts}
     connections = list_required_connections(cluster, ssh_ports)
     if as_json:
-        print_json([*map(asdict, connections)])
+        print_json([*map(vars, connections)])
     else:
         writer = csv.writer(sys.stdout, lineterminator="\n")
         writer.writerow(field.name for field in fields(Connection))
         writer.writerows(
-            [" ".join(cell) if isinstance(cell, tuple) else cell for cell in astuple(item)]
+            [" ".join(cell) if isinstance(cell, tuple) else cell for cell in vars(item).values()]
             for item in connections
         )
     if plaintext := sorted({item.port for item in connections if item.encryption == PLAINTEXT}):

@@ -34,6 +34,7 @@ from strongbox.inventory.service_catalog import (
     ZOOKEEPERS,
 )
 from strongbox.inventory.shared_hosts import find_port_clashes, select_services
+from strongbox.inventory.shared_settings import SharedSettings
 from strongbox.inventory.skip_settings import SkipSettings
 from strongbox.roles.access import settings as access_settings
 from strongbox.roles.access.settings import AccessSettings, PrincipalAcls
@@ -396,6 +397,7 @@ def build_cluster(
     """
     problems: list[str] = []
     loaded: dict[str, DeclaredHost] = {}
+    shared = SharedSettings()
     # Groups that hold every host, such as the one named after the inventory file.
     groups_of_all_hosts = set.intersection(*({*declared.groups} for declared in hosts.values()))
     for name, declared in sorted(hosts.items()):
@@ -409,7 +411,7 @@ def build_cluster(
             problems.append(f"{name}: is in none of the groups {', '.join(GROUPS)}: {remedy}")
             continue
         try:
-            loaded[name] = _load_host(name, declared, connector_keys)
+            loaded[name] = _load_host(name, declared, connector_keys, shared)
         except SettingsError as error:
             problems += str(error).splitlines()
     if not problems:
@@ -424,14 +426,14 @@ def build_cluster(
 
 
 def _load_host(
-    name: str, declared: RawInventoryHost, connector_keys: Collection[str]
+    name: str, declared: RawInventoryHost, connector_keys: Collection[str], shared: SharedSettings
 ) -> DeclaredHost:
     """Validate one host's settings, and return the host with its main service.
 
     :raises SettingsError: with one line for each problem.
     """
     main, *others = (it.settings for it in select_services(name, declared.groups, declared.data))
-    shared = [role for role in ROLES if role is main or not issubclass(role, ServiceSettings)]
+    roles = [role for role in ROLES if role is main or not issubclass(role, ServiceSettings)]
     problems = find_unknown_keys(declared.data, ROLES, connector_keys, name)
     # A role would report its unknown keys again, without knowing the other roles' settings.
     known = {
@@ -440,15 +442,15 @@ def _load_host(
         if not (problems and find_unknown_keys({key: value}, ROLES, connector_keys, name))
     }
     loaded: list[Any] = []
-    for settings in (*shared, *others):
+    for role in (*roles, *others):
         try:
-            loaded.append(settings.load(known, name))
+            loaded.append(shared.load(role, known, name))
         except SettingsError as error:
             problems += str(error).splitlines()
     if problems:
         raise SettingsError("\n".join(problems))
     return replace(
-        DeclaredHost(name, *loaded[: len(shared)]), other_services=tuple(loaded[len(shared) :])
+        DeclaredHost(name, *loaded[: len(roles)]), other_services=tuple(loaded[len(roles) :])
     )
 
 

@@ -1,4 +1,4 @@
-"""Finds the settings of a host that give up a protection which their default provides. Pure."""
+"""Finds the settings of a host that give up a protection which their default provides."""
 
 from __future__ import annotations
 
@@ -38,11 +38,17 @@ class WeakerSetting:
         return f"{self.name} = {self.value}: {self.meaning}"
 
 
+# By the identity of the settings, which hosts share. Each entry keeps its settings alive.
+_FOUND: dict[int, tuple[RoleSettings, list[WeakerSetting]]] = {}
+
+
 def find_weaker_settings(node: DeclaredHost) -> list[WeakerSetting]:
     weaker: list[WeakerSetting] = []
     for settings in (*vars(node).values(), *node.other_services):
         if isinstance(settings, RoleSettings):
-            weaker += _find_in_fields(settings, parent=())
+            if id(settings) not in _FOUND:
+                _FOUND[id(settings)] = settings, [*_find_in_fields(settings, parent=())]
+            weaker += _FOUND[id(settings)][1]
     return [*dict.fromkeys(weaker)]  # a broker and a controller share some settings
 
 
