@@ -6,12 +6,12 @@ import json
 from typing import Any
 
 from confluent_kafka import TopicPartition
-from confluent_kafka.aio import AsyncDeserializingConsumer, AsyncSerializingProducer
+from confluent_kafka.aio import AsyncSerializingProducer
 from confluent_kafka.schema_registry import AsyncSchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AsyncAvroDeserializer, AsyncAvroSerializer
 
 from strongbox_messages import (
-    AsyncDecryptingDeserializer,
+    AsyncDecryptingConsumer,
     AsyncEncryptingSerializer,
     Decryptor,
     Encryptor,
@@ -35,10 +35,8 @@ async def exchange(
         await delivery
     await producer.close()
 
-    deserializer = AsyncDecryptingDeserializer(decryptor, await AsyncAvroDeserializer(registry))
-    consumer = await AsyncDeserializingConsumer(
-        {**client, "group.id": "billing", "value.deserializer": deserializer}
-    )
+    avro = await AsyncAvroDeserializer(registry)
+    consumer = await AsyncDecryptingConsumer({**client, "group.id": "billing"}, decryptor, avro)
     await consumer.assign([TopicPartition(topic, 0, 0)])
     received: list[Any] = []
     while len(received) < len(messages):

@@ -17,9 +17,7 @@ from confluent_kafka.serialization import (
 from conftest import Properties, Service
 
 from strongbox_messages import (
-    AsyncDecryptingDeserializer,
     AsyncEncryptingSerializer,
-    DecryptingDeserializer,
     DecryptionError,
     Decryptor,
     EncryptingSerializer,
@@ -27,6 +25,7 @@ from strongbox_messages import (
     StoppedError,
     _topic_decryptor,
 )
+from strongbox_messages._serialization import ValueDeserializer
 from strongbox_messages.custody.protocol import UnavailableError
 
 
@@ -38,11 +37,11 @@ def test_confluent_kafka_serializer_and_deserializer_round_trip(
     writer: Encryptor, reader: Decryptor
 ) -> None:
     serialize = writer.serializer(StringSerializer())
-    deserialize = reader.deserializer(StringDeserializer())
+    deserialize = ValueDeserializer(reader, StringDeserializer())
     value = serialize("grün", _context())
     assert value and deserialize(value, _context()) == "grün"
     assert serialize(None, _context()) is None and deserialize(None, _context()) is None
-    assert reader.deserializer()(writer.serializer()(b"x", _context()), _context()) == b"x"
+    assert ValueDeserializer(reader)(writer.serializer()(b"x", _context()), _context()) == b"x"
     with pytest.raises(DecryptionError, match="topic"):
         deserialize(value[:-1], _context())
     with pytest.raises(StoppedError, match=r"strongbox.writers.invoices is missing"):
@@ -62,9 +61,9 @@ def test_inner_deserializer_sees_only_listed_headers(
     value = writer.encrypt(b"x", "orders")
     headers = [("schema", b"evil"), ("tenant", b"a"), ("tenant", b"b")]
     context = _context(headers=headers)
-    reader.deserializer(inner)(value, context)
-    reader.deserializer(inner)(value, _context(headers=dict(headers)))
-    reader.deserializer(inner)(value, _context())
+    ValueDeserializer(reader, inner)(value, context)
+    ValueDeserializer(reader, inner)(value, _context(headers=dict(headers)))
+    ValueDeserializer(reader, inner)(value, _context())
     assert seen == [headers[1:], [("tenant", b"b")], []]
     assert context.headers == headers
 
@@ -83,7 +82,7 @@ def test_tombstone_bypasses_the_inner_serializer_and_deserializer(
     assert writer.for_topic("orders", lambda message: json.dumps(message).encode())(None) is None
     serialize = writer.serializer(lambda message, _: json.dumps(message).encode())
     assert serialize(None, _context()) is None
-    assert reader.deserializer(lambda value, _: json.loads(value))(None, _context()) is None
+    assert ValueDeserializer(reader, lambda value, _: json.loads(value))(None, _context()) is None
 
 
 @pytest.mark.parametrize("kind", [bytearray, memoryview])
@@ -97,7 +96,7 @@ def test_bytes_like_values_are_encrypted_and_decrypted(kind: Any, properties: Pr
         assert (type(message), message) == (bytes, b"order")
     assert asyncio.run(reader.decrypt_async(kind(value), "orders")) == b"order"
     value = EncryptingSerializer(writer, lambda text, _: kind(text.encode()))("order", _context())
-    assert DecryptingDeserializer(reader, StringDeserializer())(kind(value), _context()) == "order"
+    assert ValueDeserializer(reader, StringDeserializer())(kind(value), _context()) == "order"
 
 
 async def _encode(text: str, _: Any) -> bytes:
@@ -113,14 +112,12 @@ def test_asynchronous_serializers_are_awaited_also_for_a_tombstone(
     writer: Encryptor, reader: Decryptor, message: str | None
 ) -> None:
     pairs = [
-        (writer.serializer(_encode), reader.deserializer(_decode)),
-        (EncryptingSerializer(writer, _encode), DecryptingDeserializer(reader, _decode)),
-        (
-            AsyncEncryptingSerializer(writer, StringSerializer()),
-            AsyncDecryptingDeserializer(reader, StringDeserializer()),
-        ),
+        (writer.serializer(_encode), _decode),
+        (EncryptingSerializer(writer, _encode), _decode),
+        (AsyncEncryptingSerializer(writer, StringSerializer()), StringDeserializer()),
     ]
-    for serialize, deserialize in pairs:
+    for serialize, inner in pairs:
+        deserialize = ValueDeserializer(reader, inner).call_async
         value = asyncio.run(serialize(message, _context()))
         assert (value is None) == (message is None)
         assert asyncio.run(deserialize(value, _context())) == message
@@ -132,7 +129,7 @@ def test_plain_function_may_return_an_awaitable(writer: Encryptor, reader: Decry
 
     async def round_trip() -> Any:
         value = await writer.serializer(as_task(_encode))("order", _context())
-        return await reader.deserializer(as_task(_decode))(value, _context())
+        return await ValueDeserializer(reader, as_task(_decode))(value, _context())
 
     assert asyncio.run(round_trip()) == "order"
 
@@ -150,7 +147,7 @@ def test_event_loop_keeps_running_while_the_key_service_is_unavailable(
         value = await AsyncEncryptingSerializer(writer)(b"order", _context())
         assert callers and threading.current_thread() not in callers
         service.says = lambda: UnavailableError("no answer")
-        task = asyncio.create_task(AsyncDecryptingDeserializer(reader)(value, _context()))
+        task = asyncio.create_task(ValueDeserializer(reader).call_async(value, _context()))
         while not service.opened:
             await asyncio.sleep(0.001)
         assert not task.done()
@@ -207,6 +204,6 @@ def test_synchronous_deserializer_returns_an_awaitable_message_unchanged(
             return _decode(b"awaited", None).__await__()
 
     value, model = writer.encrypt(b"order", "orders"), Model()
-    assert reader.deserializer(lambda *_: model)(value, _context()) is model
-    deserialize = AsyncDecryptingDeserializer(reader, lambda *_: model)
+    assert ValueDeserializer(reader, lambda *_: model)(value, _context()) is model
+    deserialize = ValueDeserializer(reader, lambda *_: model).call_async
     assert asyncio.run(deserialize(value, _context())) == "awaited"

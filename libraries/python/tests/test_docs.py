@@ -19,10 +19,12 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
+from confluent_kafka.aio import AIOConsumer
 from confluent_kafka.error import ConsumeError
 from strongbox.roles.messages.settings import MessagesSettings
 
 from strongbox_messages import (
+    DecryptingConsumer,
     Decryptor,
     Encryptor,
     __main__,
@@ -81,21 +83,6 @@ def test_example_without_a_cluster_encrypts_and_decrypts(answers: dict[str, str]
     assert printed[1] == b'{"amount": 12}' not in printed[0]
 
 
-def test_readme_example_runs(answers: dict[str, str]) -> None:
-    lines = Path("messages.properties").read_text().splitlines(keepends=True)
-    # As in real bundles, each file lacks the settings of the other role.
-    for bundle, omitted in (
-        ("payments", r"writers\.|age\.identity"),
-        ("billing", r"writer\b|age\.rec"),
-    ):
-        Path(bundle).mkdir()
-        kept = [line for line in lines if not re.match(rf"strongbox\.({omitted})", line)]
-        Path(bundle, "messages.properties").write_text("".join(kept))
-    printed: list[Any] = []
-    _run('properties").decrypt(', printed.append)
-    assert printed == [b"hello"]
-
-
 @pytest.fixture
 def producer() -> Producer:
     """Return a producer with a mock broker, which lives as long as the producer."""
@@ -118,21 +105,42 @@ def _committed(broker: str) -> int:
     return max(offsets)
 
 
-def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
-    answers: dict[str, str], producer: Producer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # Joining a group takes seconds.
-    monkeypatch.setattr(
-        DeserializingConsumer, "subscribe", lambda self, topics: self.assign(_places(*topics))
-    )
-    poll, waited = DeserializingConsumer.poll, [KafkaError(KafkaError._MAX_POLL_EXCEEDED)]
+@pytest.fixture
+def without_a_group(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Assign partitions in place of a subscription, as joining a group takes seconds."""
+    for client in (DeserializingConsumer, AIOConsumer):
+        monkeypatch.setattr(client, "subscribe", lambda self, topics: self.assign(_places(*topics)))
 
-    def poll_after_a_wait(self: DeserializingConsumer, timeout: float) -> Any:
+
+@pytest.mark.usefixtures("answers", "without_a_group")
+@pytest.mark.parametrize(
+    ("consumer", "expected"),
+    [("# the reader's name", "hello"), ("AsyncDecryptingConsumer(", b"hello")],
+)
+def test_consumer_example_reads_what_the_readmes_producer_sends(
+    producer: Producer, consumer: str, expected: Any
+) -> None:
+    def seen(message: Any) -> None:
+        raise Enough(message)
+
+    _run('value="hello"', print, _broker(producer))
+    with pytest.raises(Enough) as raised:
+        _run(consumer, seen, _broker(producer))
+    assert raised.value.args == (expected,)
+
+
+@pytest.mark.usefixtures("answers", "without_a_group")
+def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
+    producer: Producer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    poll, waited = DecryptingConsumer.poll, [KafkaError(KafkaError._MAX_POLL_EXCEEDED)]
+
+    def poll_after_a_wait(self: DecryptingConsumer, timeout: float) -> Any:
         if waited:
             raise ConsumeError(waited.pop())
         return poll(self, timeout)
 
-    monkeypatch.setattr(DeserializingConsumer, "poll", poll_after_a_wait)
+    monkeypatch.setattr(DecryptingConsumer, "poll", poll_after_a_wait)
     broker = _broker(producer)
     _run('key="o1", value=\'{', print, broker)
     known = load_properties("messages.properties")
@@ -150,7 +158,7 @@ def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
             raise Enough
 
     with pytest.raises(Enough):
-        _run("DeserializingConsumer(", seen, broker)
+        _run("dead_letters", seen, broker)
     assert printed == ['{"amount": 12}', None, "last"]
     assert _committed(broker) == 4, "the last one was not done"
 
@@ -205,7 +213,7 @@ def test_example_declarations_are_valid_settings(answers: dict[str, str]) -> Non
             code = code.replace(placeholder, answer)
         found: dict[str, Any] = {}
         exec(code, found)
-        del found["__builtins__"]
+        found = {name: value for name, value in found.items() if name.startswith("messages_")}
         *_, last = found["messages_topics"].values()
         for more in re.findall(r'`("(?:clear_until|headers|mirrors|skip_sessions)": .*?)`', PAGE):
             last |= ast.literal_eval(f"{{{more}}}")

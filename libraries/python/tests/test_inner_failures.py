@@ -10,11 +10,12 @@ from traceback import walk_tb
 from typing import Any
 
 import pytest
-from confluent_kafka import DeserializingConsumer, Producer, TopicPartition
+from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.error import ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from strongbox_messages import Decryptor, Encryptor
+from strongbox_messages import DecryptingConsumer, Decryptor, Encryptor
+from strongbox_messages._serialization import ValueDeserializer
 
 CANARY = "Erika Example"
 CONTEXT = SerializationContext("orders", MessageField.VALUE)
@@ -73,14 +74,14 @@ def test_inner_deserializer_failure_is_raised_without_plaintext(
 ) -> None:
     value = writer.encrypt(CANARY.encode(), "orders")
     with pytest.raises(kind) as raised:
-        reader.deserializer(lambda message, _: parse(message))(value, CONTEXT)
+        ValueDeserializer(reader, lambda message, _: parse(message))(value, CONTEXT)
     _assert_no_plaintext(raised.value)
 
     async def parse_later(message: bytes, _: Any) -> Any:
         return parse(message)
 
     with pytest.raises(kind) as raised:
-        asyncio.run(reader.deserializer(parse_later)(value, CONTEXT))
+        asyncio.run(ValueDeserializer(reader, parse_later).call_async(value, CONTEXT))
     _assert_no_plaintext(raised.value)
 
 
@@ -106,7 +107,7 @@ def test_inner_serializer_failure_is_raised_without_plaintext(
 def test_error_names_the_exception_classes_and_source_lines(
     writer: Encryptor, reader: Decryptor
 ) -> None:
-    deserialize = reader.deserializer(lambda message, _: _with_context(message))
+    deserialize = ValueDeserializer(reader, lambda message, _: _with_context(message))
     expected = r"InvalidOrderError at \S+test_inner_failures.py:\d+, caused by ValueError at"
     with pytest.raises(InvalidOrderError, match=expected):
         deserialize(writer.encrypt(b"x", "orders"), CONTEXT)
@@ -116,7 +117,7 @@ def test_error_names_the_exception_classes_and_source_lines(
 def test_message_that_deserializes_to_none_is_not_treated_as_a_failure(
     writer: Encryptor, reader: Decryptor, message: bytes
 ) -> None:
-    deserialize = reader.deserializer(lambda data, _: json.loads(data) if data else None)
+    deserialize = ValueDeserializer(reader, lambda data, _: json.loads(data) if data else None)
     assert deserialize(writer.encrypt(message, "orders"), CONTEXT) is None
 
 
@@ -128,12 +129,10 @@ def test_consumers_deserialization_error_carries_only_the_ciphertext(
     value = writer.encrypt(CANARY.encode(), "orders")
     producer.produce("orders", value, partition=0)
     assert producer.flush(30) == 0
-    consumer = DeserializingConsumer(
-        {
-            "bootstrap.servers": f"{broker.host}:{broker.port}",
-            "group.id": "billing",
-            "value.deserializer": reader.deserializer(lambda message, _: int(message)),
-        }
+    consumer = DecryptingConsumer(
+        {"bootstrap.servers": f"{broker.host}:{broker.port}", "group.id": "billing"},
+        reader,
+        lambda message, _: int(message),
     )
     consumer.assign([TopicPartition("orders", 0, 0)])
     with pytest.raises(ValueDeserializationError) as raised:

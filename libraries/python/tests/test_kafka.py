@@ -18,6 +18,8 @@ from confluent_kafka.serialization import StringDeserializer, StringSerializer
 from conftest import Properties, Service
 
 from strongbox_messages import (
+    DecryptingConsumer,
+    DecryptingDeserializer,
     DecryptionError,
     Decryptor,
     Encryptor,
@@ -49,12 +51,8 @@ def test_messages_round_trip_and_the_keys_command_lists_their_keys(
     producer.produce("orders", value=raw[:-1], partition=0, timestamp=3_600_000)
     assert producer.flush(30) == 0
 
-    consumer = DeserializingConsumer(
-        {
-            "bootstrap.servers": bootstrap,
-            "group.id": "test",
-            "value.deserializer": reader.deserializer(StringDeserializer()),
-        }
+    consumer = DecryptingConsumer(
+        {"bootstrap.servers": bootstrap, "group.id": "test"}, reader, StringDeserializer()
     )
     consumer.assign([TopicPartition("orders", 0, 0)])
     assert [consumer.poll(30).value() for _ in range(3)] == ["first", None, "second"]
@@ -89,8 +87,9 @@ def test_offset_is_not_committed_for_a_record_that_waits_for_its_key(
         "auto.offset.reset": "earliest",
         "log_level": 0,
     }
-    config = {"enable.auto.offset.store": False, "value.deserializer": reader.deserializer()}
-    consumer = DeserializingConsumer({**client, **config})
+    config = {**client, "enable.auto.offset.store": False}
+    deserializer = DecryptingDeserializer(reader, config=config)
+    consumer = DeserializingConsumer({**config, "value.deserializer": deserializer})
     consumer.assign([TopicPartition("orders", 0, 0)])
     service.says = lambda: UnavailableError("no answer")
     reader.close()

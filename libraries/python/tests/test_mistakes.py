@@ -22,6 +22,7 @@ from strongbox_messages import (
     SettingsError,
     load_properties,
 )
+from strongbox_messages._serialization import ValueDeserializer
 
 CANARY = "Erika Example"
 CONTEXT = SerializationContext("orders", MessageField.VALUE)
@@ -39,20 +40,23 @@ WRONG_ARGUMENTS: list[tuple[Callable[[Any, Any], Any], str]] = [
     (lambda w, r: r.decrypt(CANARY, "orders"), "value must be bytes.*not str"),
     (lambda w, r: w.serializer()({"name": CANARY}, CONTEXT), "value must be bytes.*not dict"),
     (lambda w, r: w.serializer(json.dumps), r"takes \(value, context\), which dumps does not"),
-    (lambda w, r: r.deserializer(json.loads), r"takes \(value, context\), which loads does not"),
+    (
+        lambda w, r: ValueDeserializer(r, json.loads),
+        r"takes \(value, context\), which loads does not",
+    ),
     (lambda w, r: w.serializer(StringSerializer), r"pass an instance, as in StringSerializer\(\)"),
     (lambda w, r: w.serializer("json"), "inner must be a callable.*not str"),
     (lambda w, r: w.for_topic("orders", lambda value, context: b""), r"takes \(value\)"),
     (lambda w, r: w.for_topic("orders", json.dumps)(CANARY), "returned str, not bytes"),
     (lambda w, r: w.serializer(pickle.dumps)(CANARY, CONTEXT), "check which arguments"),
     (lambda w, r: w.serializer()(CANARY.encode()), "context must name the topic"),
-    (lambda w, r: r.deserializer()(b"", "orders"), "context must name the topic"),
+    (lambda w, r: ValueDeserializer(r)(b"", "orders"), "context must name the topic"),
     (lambda w, r: EncryptingSerializer(StringSerializer()), "encryptor must be an Encryptor"),
     (lambda w, r: DecryptingDeserializer(w), "decryptor must be a Decryptor, not Encryptor"),
     (lambda w, r: EncryptingSerializer(type(w)), "not the class Encryptor: write"),
     (lambda w, r: DecryptingDeserializer(type(r)), "not the class Decryptor: write"),
     (lambda w, r: w(CANARY, CONTEXT), r"not callable: .*EncryptingSerializer\(encryptor"),
-    (lambda w, r: r(CANARY, CONTEXT), r"not callable: .*DecryptingDeserializer\(decryptor"),
+    (lambda w, r: r(CANARY, CONTEXT), r"not callable: .*DecryptingConsumer\(config"),
     (lambda w, r: EncryptingSerializer(w, w), "inner must be a callable.*not Encryptor"),
 ]
 
@@ -81,7 +85,7 @@ def test_setting_that_is_no_string_is_named(properties: Any, tmp_path: Path) -> 
 def test_inner_deserializers_failure_names_the_removed_headers(
     writer: Encryptor, properties: Properties, parse: Any
 ) -> None:
-    deserialize = Decryptor({**properties, "strongbox.headers": "trace"}).deserializer(parse)
+    deserialize = ValueDeserializer(Decryptor({**properties, "strongbox.headers": "trace"}), parse)
     value = writer.encrypt(CANARY.encode(), "orders")
     headers = [("trace", b""), ("__value_schema_id", b""), ("a\nb", b"")]
     with pytest.raises(ValueError) as raised:

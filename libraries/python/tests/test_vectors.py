@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from strongbox_messages import DecryptionError, Decryptor, Encryptor, SettingsError, session
+from strongbox_messages._serialization import ValueDeserializer
 from strongbox_messages._session_header import SessionHeader, parse, split
 from strongbox_messages.custody import build
 from strongbox_messages.custody.age import Age
@@ -143,7 +144,7 @@ def test_settings_vectors_select_the_expected_key_and_headers(
     assert (outcome(b"hello"), outcome(value)) == (vector["clear"], vector["signed"])
     if vector["signed"] == "taken":
         context = SerializationContext(topic, MessageField.VALUE, [("kind", b""), ("tenant", b"")])
-        seen = reader.deserializer(lambda _, context: context.headers)(value, context)
+        seen = ValueDeserializer(reader, lambda _, context: context.headers)(value, context)
         assert [name for name, _ in seen] == vector["headers"]
 
 

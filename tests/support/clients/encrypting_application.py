@@ -11,16 +11,16 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from confluent_kafka import (
-    Consumer,
-    DeserializingConsumer,
-    Producer,
-    SerializingProducer,
-    TopicPartition,
-)
-from confluent_kafka.error import ConsumeError
+from confluent_kafka import Consumer, Producer, SerializingProducer, TopicPartition
+from confluent_kafka.error import ConsumeError, ValueDeserializationError
 from confluent_kafka.serialization import StringDeserializer, StringSerializer
-from strongbox_messages import Decryptor, Encryptor, load_properties, signing_key
+from strongbox_messages import (
+    DecryptingConsumer,
+    Decryptor,
+    Encryptor,
+    load_properties,
+    signing_key,
+)
 from strongbox_messages._session_header import SIGNATURE, split
 
 from lab.load import read_properties
@@ -39,25 +39,22 @@ def produce(bundle: Path, topic: str, message: str) -> None:
 def consume(bundle: Path, *topics: str) -> None:
     reader = Decryptor(load_properties(bundle / "messages.properties"))
     client = read_properties(bundle / "librdkafka.properties")
-    consumer = DeserializingConsumer(
-        client
-        | {
-            "group.id": f"{topics[0]}-python",
-            "auto.offset.reset": "earliest",
-            "enable.auto.offset.store": False,
-            "max.poll.interval.ms": 6000,
-            "session.timeout.ms": 6000,
-            "value.deserializer": reader.deserializer(StringDeserializer()),
-        }
-    )
+    config = client | {
+        "group.id": f"{topics[0]}-python",
+        "max.poll.interval.ms": 6000,
+        "session.timeout.ms": 6000,
+    }
+    consumer = DecryptingConsumer(config, reader, StringDeserializer())
     consumer.subscribe([*topics])
     while True:
         try:
             if (record := consumer.poll(1)) is not None:
                 print(record.value(), flush=True)
-                consumer.store_offsets(record)
+        except ValueDeserializationError as error:
+            print(error.exception, flush=True)
+            consumer.store_offsets(error.kafka_message)
         except ConsumeError as error:
-            print(error.exception or error, flush=True)
+            print(error, flush=True)
 
 
 def forge(bundle: Path, topic: str) -> None:

@@ -5,11 +5,13 @@ Example::
     value = Encryptor("messages.properties").encrypt(b"hello", "orders")
     message = Decryptor("messages.properties").decrypt(value, "orders")
 
-For confluent-kafka, see `EncryptingSerializer` and `DecryptingDeserializer`.
+For confluent-kafka, see `EncryptingSerializer`, `DecryptingConsumer` and `AsyncDecryptingConsumer`.
 """
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from strongbox_messages._serialization import (
-    AsyncDecryptingDeserializer,
     AsyncEncryptingSerializer,
     DecryptingDeserializer,
     EncryptingSerializer,
@@ -25,8 +27,22 @@ from strongbox_messages.reader import Decryptor
 from strongbox_messages.settings import load_properties
 from strongbox_messages.writer import Encryptor
 
+if TYPE_CHECKING:
+    from strongbox_messages._async_consumer import (
+        AsyncDecryptingConsumer as AsyncDecryptingConsumer,
+    )
+    from strongbox_messages._consumer import DecryptingConsumer as DecryptingConsumer
+else:
+
+    def __getattr__(name):
+        """Import a consumer when it is first used, as confluent-kafka is optional."""
+        modules = {"DecryptingConsumer": "_consumer", "AsyncDecryptingConsumer": "_async_consumer"}
+        if name not in modules:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(import_module(f"{__name__}.{modules[name]}"), name)
+
+
 __all__ = [
-    "AsyncDecryptingDeserializer",
     "AsyncEncryptingSerializer",
     "DecryptingDeserializer",
     "DecryptionError",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from strongbox_messages import _inner_serde
 from strongbox_messages._arguments import check_inner, check_instance
+from strongbox_messages._consumer_config import check_deserializer_config
 from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.errors import SettingsError, StoppedError
 
@@ -31,7 +32,6 @@ class _Wrapper:
     def __init__(self, inner: Inner | None) -> None:
         check_inner(inner, "value", "context")
         self._inner = inner
-        self._is_inner_async = _inner_serde.is_async(inner)
         self._has_warned_of_keys = False
 
     def set_cluster_id_resolver(self, resolver: object) -> None:
@@ -69,6 +69,7 @@ class _Serializer(_Wrapper):
         check_instance(encryptor, "encrypt_async", "encryptor must be an Encryptor", example)
         super().__init__(inner)
         self._encryptor = encryptor
+        self._is_inner_async = _inner_serde.is_async(inner)
 
     async def _encrypt_awaited(self, pending: Awaitable[bytes], topic: str) -> bytes:
         return await self._encryptor.encrypt_async(await pending, topic)
@@ -126,12 +127,31 @@ class AsyncEncryptingSerializer(_Serializer):
             del value
 
 
-class _Deserializer(_Wrapper):
+class ValueDeserializer(_Wrapper):
+    """Decrypts a record's value and deserializes it. Its caller must take care of offsets."""
+
     def __init__(self, decryptor: Decryptor, inner: Inner | None = None) -> None:
-        example = f'{type(self).__name__}(Decryptor("messages.properties"), inner)'
+        example = 'Decryptor("messages.properties")'
         check_instance(decryptor, "decrypt_async", "decryptor must be a Decryptor", example)
         super().__init__(inner)
         self._decryptor = decryptor
+
+    def __call__(self, value: Any, context: Any = None, *position: int) -> Any:
+        """Return the message, or None for a tombstone. Raises as `Decryptor.decrypt` does, but
+        `StoppedError` for a topic that the settings do not cover.
+
+        :param position: the record's partition and offset, for errors.
+        """
+        topic = self._check_topic(context)
+        return self._call_inner(self._decryptor.decrypt(value, topic, *position), context)
+
+    async def call_async(self, value: Any, context: Any, *position: int) -> Any:
+        """Do the same without blocking the event loop; *inner* may be asynchronous."""
+        topic = self._check_topic(context)
+        result = self._call_inner(
+            await self._decryptor.decrypt_async(value, topic, *position), context, is_awaited=True
+        )
+        return await result if inspect.iscoroutine(result) else result
 
     def _check_topic(self, context: Any) -> str:
         """Return the context's topic; raise `StoppedError` if the settings do not cover it."""
@@ -160,56 +180,40 @@ class _Deserializer(_Wrapper):
             del message  # error trackers record local variables
 
 
-class DecryptingDeserializer(_Deserializer):
-    """A ``value.deserializer`` for confluent-kafka that decrypts each record and deserializes it.
+class DecryptingDeserializer(ValueDeserializer):
+    """A ``value.deserializer`` for a confluent-kafka consumer that a framework creates.
+
+    Prefer `DecryptingConsumer`. With this class, the application must call
+    ``consumer.store_offsets(record)`` after processing, and must not poll on after an error
+    unless it has dealt with that record.
 
     Example::
 
+        config |= {"enable.auto.offset.store": False, "auto.offset.reset": "earliest"}
         decryptor = Decryptor("messages.properties")
-        deserializer = DecryptingDeserializer(decryptor, StringDeserializer())
-        config["enable.auto.offset.store"] = False
+        deserializer = DecryptingDeserializer(decryptor, StringDeserializer(), config=config)
         consumer = DeserializingConsumer({**config, "value.deserializer": deserializer})
 
-    Call ``consumer.store_offsets(record)`` after processing. By default the client stores an offset
-    before decryption, so each `StoppedError` can skip a good record.
-
-    :param inner: turns ``(bytes, context)`` into a message; omit it to get bytes. It never sees a
-        tombstone (None), and only the record headers in ``strongbox.headers``, as brokers can
-        change them. Its exceptions lose their text, which may quote the message.
+    :param inner: as for `DecryptingConsumer`.
+    :param config: the consumer's configuration. It is required.
+    :raises SettingsError: when the consumer could lose records with that configuration.
     """
 
-    def __call__(self, value: Any, context: Any = None) -> Any:
-        """Return the message, or None for a tombstone. Raises as `Decryptor.decrypt` does, but
-        `StoppedError` for a topic that the settings do not cover.
-        """
-        topic = self._check_topic(context)
-        if value is None and self._is_inner_async:  # the caller awaits a tombstone too
-            return self._decryptor.decrypt_async(None, topic)
-        return self._call_inner(self._decryptor.decrypt(value, topic), context)
+    def __init__(
+        self,
+        decryptor: Decryptor,
+        inner: Inner | None = None,
+        *,
+        config: Mapping[str, Any] | None = None,
+    ) -> None:
+        super().__init__(decryptor, inner)
+        check_synchronous(inner)
+        check_deserializer_config(config)
 
 
-class AsyncDecryptingDeserializer(_Deserializer):
-    """A `DecryptingDeserializer` for asyncio, which does not block the event loop.
-
-    Example::
-
-        avro = await AsyncAvroDeserializer(registry)
-        deserializer = AsyncDecryptingDeserializer(Decryptor("messages.properties"), avro)
-        consumer = await AsyncDeserializingConsumer({**config, "value.deserializer": deserializer})
-
-    Store offsets as for `DecryptingDeserializer`. Read with ``poll``: one refused record makes
-    ``consume`` lose its whole batch.
-
-    :param inner: may be synchronous or asynchronous.
-    """
-
-    async def __call__(self, value: Any, context: Any = None) -> Any:
-        """Return the message, or None for a tombstone."""
-        topic = self._check_topic(context)
-        result = self._call_inner(
-            await self._decryptor.decrypt_async(value, topic), context, is_awaited=True
-        )
-        return await result if inspect.iscoroutine(result) else result
+def check_synchronous(inner: Inner | None) -> None:
+    if _inner_serde.is_async(inner):
+        raise TypeError("inner is asynchronous: use AsyncDecryptingConsumer")
 
 
 def _describe_removed_headers(headers: list[tuple[str, Any]], topic: TopicDecryptor) -> str:

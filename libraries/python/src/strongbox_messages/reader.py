@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from threading import Event
-from typing import Any, overload
+from typing import overload
 
-from strongbox_messages import _inner_serde, forks
+from strongbox_messages import forks
 from strongbox_messages._arguments import (
     INVALID_TOPIC,
     Buffer,
@@ -17,7 +16,6 @@ from strongbox_messages._arguments import (
     quotable_topic,
     to_settings,
 )
-from strongbox_messages._serialization import AsyncDecryptingDeserializer, DecryptingDeserializer
 from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.custody import build
@@ -30,10 +28,10 @@ class Decryptor(NotCallable):
     Example::
 
         decryptor = Decryptor("messages.properties")
-        record = consumer.poll()
-        message = decryptor.decrypt(record.value(), record.topic())
+        consumer = DecryptingConsumer(config, decryptor)
 
-    Create one for each process. It is thread-safe.
+    Create one for each process. It is thread-safe. If you call `decrypt` yourself, turn the
+    client's auto-commit off, and commit only records that you have processed.
 
     :param properties: the path of the client bundle's ``messages.properties``, or a mapping of its
         ``strongbox.*`` settings.
@@ -41,7 +39,7 @@ class Decryptor(NotCallable):
     """
 
     _call_advice = (
-        "give confluent-kafka DecryptingDeserializer(decryptor, inner), or call "
+        "read with DecryptingConsumer(config, decryptor, inner), or call "
         "decryptor.decrypt(value, topic)"
     )
 
@@ -124,14 +122,6 @@ class Decryptor(NotCallable):
     ) -> bytes | None:
         """Do what `decrypt` does, without blocking the event loop. A wait can be cancelled."""
         return await self._for_topic(topic).decrypt_async(value, partition, offset)
-
-    def deserializer(
-        self, inner: Callable[[Any, Any], Any] | None = None
-    ) -> Callable[[Any, Any], Any]:
-        """Return a `DecryptingDeserializer`, or its asynchronous variant if *inner* is one."""
-        if _inner_serde.is_async(inner):
-            return AsyncDecryptingDeserializer(self, inner)
-        return DecryptingDeserializer(self, inner)
 
     def close(self) -> None:
         """End every wait for a key service, now and later; each raises `StoppedError`."""
