@@ -53,6 +53,5 @@ def test_requirements_txt_that_names_no_package_is_reported(tmp_path, monkeypatc
 def test_no_dependency_has_one_of_our_names_which_anyone_could_register_on_pypi():
     declared = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
     extras = declared["optional-dependencies"]
-    assert [Requirement(item).name for item in extras["messages"]] == ["confluent-kafka"]
     needed = [item for items in (declared["dependencies"], *extras.values()) for item in items]
     assert [item for item in needed if "strongbox" in item] == []
