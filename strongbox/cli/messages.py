@@ -8,7 +8,6 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 from typing import NoReturn
 
@@ -17,15 +16,14 @@ import click
 from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
 from strongbox.roles.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
-from strongbox.roles.messages.kms_vault_policies import (
-    build_message_kms_statements,
-    build_message_vault_policies,
-)
+from strongbox.roles.messages.kms_vault_policies import build_message_kms_statements
 from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
+from strongbox.roles.messages.vault_setup import render_message_vault_setup
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
@@ -39,6 +37,7 @@ from strongbox.wiring.message_encryption_config import (
 # This package's own copy of the Python message library. It is not installed at the top level,
 # where it would overwrite the files of kafka-strongbox-messages.
 _LIBRARIES = Path(__file__).parents[1] / "_libraries"
+_ADMIN_CLIENT = Path("clients/admin", client_bundle.LIBRDKAFKA)
 _MAX_POLICY_SIZE = LIMIT - 2_500  # leaves room for the statements of the key's administrators
 _TOO_MANY = (
     "give some of the topics another key, or declare topics that have the same writers and "
@@ -137,53 +136,50 @@ def policy(inventory: str, role: str) -> None:
     """Print the KMS or Vault permissions for writers and readers.
 
     For AWS KMS, prints statements to add to the key policy, listed by ARN if there are several
-    keys. They allow each application only its own topics. For Vault, prints a policy for each
-    application.
+    keys. They allow each application only its own topics. For Vault, prints the commands that
+    create the keys, write a policy for each application, and delete those of former applications.
 
     \b
     Example:
       strongbox messages policy
     """
-    declared_topics = load_cluster_for_cli(inventory).message_encryption_settings
+    cluster = load_cluster_for_cli(inventory)
+    declared_topics = cluster.message_encryption_settings
     statements = build_message_kms_statements(
         declared_topics,
         lambda arn, name: fill_account_in_role_arn(arn, role).replace("{name}", name),
     )
-    policies = build_message_vault_policies(declared_topics)
-    if not (statements or policies):
+    commands = render_message_vault_setup(cluster.name, declared_topics)
+    if not (statements or commands):
         raise CliError("messages_topics has no key in AWS KMS or Vault: no policy is needed")
     texts = {
         arn: format_policy_json(key_statements, _TOO_MANY, _MAX_POLICY_SIZE)
         for arn, key_statements in statements.items()
     }
-    if texts:
-        members = ",\n".join(f'"{arn}": {text}' for arn, text in texts.items())
-        click.echo(f"{{{members}}}" if len(texts) > 1 else next(iter(texts.values())))
-    namespace = declared_topics.vault_namespace.strip("/")
-    in_namespace = f", in the namespace {namespace}" if namespace else ""
-    for name, text in policies.items():
-        click.echo(f"# Vault policy for {name}{in_namespace}\n{text}", nl=False)
-
-
-_client_option = click.option(
-    "--client",
-    default="clients/admin/librdkafka.properties",
-    show_default=True,
-    type=click.Path(path_type=Path),
-    help="librdkafka.properties of an operator's bundle, for reading the topics.",
-)
+    members = ",\n".join(f'"{arn}": {text}' for arn, text in texts.items())
+    kms = f"{{{members}}}" if len(texts) > 1 else "".join(texts.values())
+    if kms and commands:
+        kms = f"# Add these statements to the KMS key policies.\ncat <<'END'\n{kms}\nEND\n"
+    click.echo("\n".join(filter(None, (kms, commands))))
 
 
 @messages.command()
 @inventory_option
 @click.argument("topics", nargs=-1, metavar="[TOPIC]...")
-@_client_option
+@click.option(
+    "--client",
+    type=click.Path(path_type=Path),
+    help="librdkafka.properties of a bundle that may read the topics. Default: that of admin in "
+    "clients/, or else of a reader of all these topics.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-def keys(inventory: str, topics: Sequence[str], client: Path, as_json: bool = False) -> None:
+def keys(inventory: str, topics: Sequence[str], client: Path | None, as_json: bool = False) -> None:
     """List the keys that the records of topics still need.
 
     Reads all records of the topics, without decrypting them. The default is the topics in
     messages_topics. You can name others, such as mirrored topics, or `'*'` for all topics.
+
+    Exits with 1 if a topic has plaintext that messages_topics does not allow.
 
     \b
     Examples:
@@ -194,16 +190,38 @@ def keys(inventory: str, topics: Sequence[str], client: Path, as_json: bool = Fa
     names = topics or [*message_settings.topics]
     if not names:
         raise CliError("messages_topics is empty: name a topic, or '*' for all topics")
+    client = client or _find_local_bundle(message_settings, names)
     _run_topic_scanner(
         "messages_key_usage", inventory, client, message_settings, names=names, as_json=as_json
     )
+
+
+def _find_local_bundle(settings: MessagesSettings, topics: Sequence[str]) -> Path:
+    """Return the client properties of admin, unless only a reader of all topics has some here."""
+    declared = [settings.find_topic_settings(topic) for topic in topics]
+    readers = set.intersection(*(set(topic.readers if topic else ()) for topic in declared))
+    if _ADMIN_CLIENT.exists():
+        return _ADMIN_CLIENT
+    for reader in sorted(readers):
+        file = Path("clients", reader, client_bundle.LIBRDKAFKA)
+        # A bundle that was issued with --location has paths of another machine.
+        if file.exists() and f"={file.parent.absolute()}/".encode() in read_file(file):
+            echo_advice(f"strongbox: reading as {reader}, with {file}", err=True)
+            return file
+    return _ADMIN_CLIENT
 
 
 @messages.command()
 @inventory_option
 @click.argument("key")
 @click.argument("version", type=click.IntRange(min=1), default=None, required=False)
-@_client_option
+@click.option(
+    "--client",
+    default=str(_ADMIN_CLIENT),
+    show_default=True,
+    type=click.Path(path_type=Path),
+    help="librdkafka.properties of an operator's bundle, for reading the topics.",
+)
 @click.option(
     "--token-file",
     default="~/.vault-token",
@@ -278,7 +296,7 @@ def _run_topic_scanner(
     # Omit defaults: a default is not always valid as an explicit value.
     declared = settings.model_dump_json(exclude_defaults=True)
     issue = rewrite_commands("strongbox clients issue -i INVENTORY --operator admin")
-    files = {client: f"create it with `{issue}`"}
+    files = {client: f"create it with `{issue}`, or name another bundle's file with --client"}
     run_module_and_exit(module, files, declared=declared, client=str(client), **arguments)
 
 
@@ -289,11 +307,6 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
     :param asked: keyword arguments for the module, passed as JSON on standard input.
     """
     problems = [f"{file} is missing: {fix}" for file, fix in files.items() if not file.exists()]
-    if find_spec("confluent_kafka") is None:
-        problems.append(
-            "confluent-kafka is not installed: run `pip install confluent-kafka` in strongbox's "
-            "environment, or install strongbox with its extra [messages]"
-        )
     if problems:
         raise CliError("\n".join(problems))
     argv = [sys.executable, "-m", f"strongbox.cli.{module}"]

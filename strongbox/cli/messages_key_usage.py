@@ -1,8 +1,7 @@
 """Reports which encryption keys the records of topics still need, using the applications' library.
 
 Runs as a separate process, because pyinfra, which reads inventories, replaces the threads on which
-librdkafka delivers its responses. Only that process has the library on its path, and
-confluent-kafka is an optional dependency.
+librdkafka delivers its responses. Only that process has the library on its path.
 """
 
 from __future__ import annotations
@@ -10,8 +9,10 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from uuid import uuid4
 
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource
 from strongbox_messages import SettingsError, load_properties, topic_scan
 from strongbox_messages.by_topic import ALL
@@ -19,10 +20,13 @@ from strongbox_messages.scan import Needed, Scan
 
 from strongbox.cli.command_group import CliError
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.operator_io.text import count_with_noun
+from strongbox.roles.messages._streams_framing import unwrap_messages
 from strongbox.roles.messages.settings import EncryptedTopic, MessagesSettings
 
 TIMEOUT = 30.0  # seconds
 ERRORS = (KafkaException, SettingsError)
+_MAX_TOPIC_NAME = 249
 
 
 def report_key_usage(
@@ -33,22 +37,25 @@ def report_key_usage(
     :param names: topic names; a trailing ``*`` matches all topics with that prefix.
     :param client: the path of a file with librdkafka's settings.
     :param as_json: yield one JSON document instead, and only if every topic could be read.
-    :raises CliError: after the scan, if any topic could not be read.
+    :raises CliError: after the scan, if any topic could not be read, or has plaintext that its
+        declaration does not allow.
     """
     try:
         settings = load_properties(client)
-        admin = AdminClient({"log_level": 0, **settings})
+        admin = AdminClient({"log_level": 0, **settings, "allow.auto.create.topics": False})
+        _require_visible_patterns(admin, names, client)
         topics = _expand_topic_patterns(admin, names)
     except ERRORS as error:
         raise CliError(format_client_error(error)) from None
-    failed, documents = [], {}
+    failed, plaintext, documents = [], [], {}
     for topic in topics:
         if topic.endswith(ALL):
             yield from () if as_json else [f"{topic}: no topic has this prefix"]
             continue
         declaration = declared.find_topic_settings(topic)
         try:
-            scan = topic_scan.scan(topic, settings)
+            scan = topic_scan.scan(topic, settings, partial(unwrap_messages, topic))
+            plaintext += _describe_forbidden_plaintext(topic, scan, declaration)
             if as_json:
                 keys = _list_keys(scan, declaration)
                 documents[topic] = {"compacted": _is_compacted(admin, topic), "keys": keys}
@@ -56,10 +63,40 @@ def report_key_usage(
                 yield from _describe_topic_keys(admin, topic, scan, declaration)
         except ERRORS as error:
             failed.append(format_client_error(error))
-    if failed:
-        raise CliError("\n".join(failed))
-    if as_json:
+    if as_json and not failed:
         yield json.dumps(documents, indent=2)
+    if failed or plaintext:
+        raise CliError("\n".join(failed + plaintext))
+
+
+def _require_visible_patterns(admin: AdminClient, names: Sequence[str], client: str) -> None:
+    """Raise unless the client may describe each prefix: brokers silently omit other topics."""
+    for pattern in (name for name in names if name.endswith(ALL)):
+        unused = f"{pattern[:-1]}{uuid4().hex}"[:_MAX_TOPIC_NAME]
+        error = admin.list_topics(unused, TIMEOUT).topics[unused].error
+        if error and error.code() == KafkaError.TOPIC_AUTHORIZATION_FAILED:
+            raise CliError(
+                f"the principal in {client} may not see all topics of {pattern}: name each topic, "
+                "or pass another bundle's librdkafka.properties with --client"
+            )
+
+
+def _describe_forbidden_plaintext(
+    topic: str, scan: Scan, declared: EncryptedTopic | None
+) -> list[str]:
+    """Return an error if the topic has values that name no key, unless they are allowed."""
+    count = sum(
+        records.count
+        for key, records in scan.needed.items()
+        if not key.scheme and not _is_key_accepted_by_consumers(declared, key)
+    )
+    if not count:
+        return []
+    return [
+        f"topic {topic} has {count_with_noun(count, 'unencrypted record')}: make every producer "
+        "encrypt, then delete the old records or let them expire. During a migration, declare "
+        "clear_until"
+    ]
 
 
 def _expand_topic_patterns(admin: AdminClient, names: Sequence[str]) -> list[str]:
@@ -105,10 +142,16 @@ def _list_keys(scan: Scan, declared: EncryptedTopic | None) -> list[dict[str, ob
     ]
 
 
-def _is_compacted(admin: AdminClient, topic: str) -> bool:
+def _is_compacted(admin: AdminClient, topic: str) -> bool | None:
+    """Return whether the topic is compacted; None if the client may not ask, as a reader."""
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
     (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
-    return "compact" in future.result()["cleanup.policy"].value
+    try:
+        return "compact" in future.result()["cleanup.policy"].value
+    except KafkaException as error:
+        if error.args[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED:
+            return None
+        raise
 
 
 def _is_key_accepted_by_consumers(topic: EncryptedTopic | None, key: Needed) -> bool:

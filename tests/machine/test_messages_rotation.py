@@ -42,7 +42,7 @@ from strongbox_messages.scan import Scan
 from strongbox.cli import messages_disable_key, messages_key_usage
 from strongbox.cli.command_group import CliError
 from tests.machine.conftest import Broker
-from tests.support.execution.speed import HANGS_S
+from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services.vault import ROOT, OpenBao
 from tests.unit.custody_support import bao
@@ -165,6 +165,35 @@ def test_key_usage_is_listed_per_topic_as_text_and_json(
     (document,) = messages_key_usage.report_key_usage(*asked, as_json=True)
     (key,) = json.loads(document)["listed"]["keys"]
     assert (key["key"], key["version"], key["records"]) == ("vault:transit/listed", "1", 2)
+
+
+def test_keys_command_finds_plaintext_with_only_a_readers_acls(
+    site: Applications, broker: Broker, capfd: pytest.CaptureFixture[str]
+) -> None:
+    site.declare(readable=ORDERS)
+    broker.create_topics(NewTopic("readable", 1))
+    client = {"bootstrap.servers": broker.address, "log_level": 0}
+    producer, admin = Producer(client), AdminClient(client)
+    producer.produce("readable", b"12 EUR")
+    assert producer.flush(HANGS_S) == 0
+    (site.folder / CLIENT).write_text(
+        f"bootstrap.servers={broker.guarded}\nsecurity.protocol=sasl_plaintext\n"
+        "sasl.mechanism=PLAIN\nsasl.username=guest\nsasl.password=guest\n"
+    )
+    acl = AclBinding(
+        ResourceType.TOPIC, "readable", ResourcePatternType.PREFIXED, "User:guest", "*",
+        AclOperation.READ, AclPermissionType.ALLOW,
+    )  # fmt: skip
+    admin.create_acls([acl])[acl].result(HANGS_S)
+    guest = AdminClient({**load_properties(site.folder / CLIENT), "log_level": 0})
+    until(lambda: "readable" in guest.list_topics(timeout=HANGS_S).topics, "the ACL")
+    keys = ("messages", "keys", *INVENTORY, "--client", CLIENT)
+    assert site.run(*keys, "readable*").exit_code == 1
+    output = capfd.readouterr()
+    assert output.out.startswith("readable:\n  clear: 1 record, ")
+    assert output.err.startswith("strongbox: topic readable has 1 unencrypted record: ")
+    assert site.run(*keys, "*").exit_code == 1
+    assert "may not see all topics of *: name each topic" in capfd.readouterr().err
 
 
 @takes_long

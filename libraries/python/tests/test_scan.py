@@ -24,14 +24,27 @@ def test_scan_counts_records_per_key_without_decrypting(
     service.version = "2"
     other = Encryptor(properties).encrypt(b"", "orders")
     assert value and other
-    scan.add(b"\0\xf8SB\x01" + value + other + value, 70, 3)  # as Kafka Streams has them
+    scan.add(b"\0\xf8SB\x01" + value + other + value, 70, 3)  # after other bytes
     assert scan.needed == {
         Needed("age", "orders-2026", "1"): Records(4, 10, 70, {0, 2, 3}),
         Needed("age", "orders-2026", "2"): Records(1, 70, 70, {3}),
         Needed("", "null", ""): Records(1, 40, 40, {1}),
-        Needed("", "clear", ""): Records(1, 50, 50, {1}),
+        Needed("", "clear", ""): Records(2, 50, 70, {1, 3}),
         Needed("", "malformed", ""): Records(1, 60, 60, {1}),
     }
+
+
+def test_wrapped_value_is_plaintext_only_if_one_of_its_messages_is(writer: Encryptor) -> None:
+    value = writer.encrypt(b"hello", "orders")
+
+    def kinds(*messages: bytes) -> set[str]:
+        scan = Scan(lambda _: messages)
+        scan.add(b"\0" + b"".join(messages), 0, 0)
+        return {key.key_id for key in scan.needed}
+
+    assert kinds(value, value) == {"orders-2026"}
+    assert kinds(value, b"hello") == {"orders-2026", "clear"}
+    assert kinds() == {"null"}
 
 
 def test_reader_and_writer_commands_generate_working_keys(

@@ -95,9 +95,7 @@ def _key_service_properties(
         for field in _FIELDS_BY_SCHEME[scheme]:
             if field == "age_identity_file" and not is_reader:
                 continue
-            value = getattr(settings, field)
-            if field == "vault_role_id":
-                value = value.replace("{name}", application)
+            value = getattr(settings, field).replace("{name}", application)
             # Older libraries refuse to start with a setting that they do not know.
             if value != MessagesSettings.model_fields[field].default:
                 properties[f"strongbox.{field.replace('_', '.')}"] = value

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from strongbox_messages import _session_header
 from strongbox_messages.errors import DecryptionError
+
+Unwrap = Callable[[bytes], Sequence[bytes]]
 
 
 @dataclass(frozen=True, order=True)
@@ -45,9 +47,13 @@ class Scan:
 
     Signatures are not checked: whoever can write to the topic can make a key look needed, but
     cannot hide one.
+
+    :param unwrap: returns the messages in a value, for a topic in which a framework wraps them.
+        Without it, a value counts as plaintext unless it begins with a session header.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, unwrap: Unwrap | None = None) -> None:
+        self._unwrap = unwrap
         self.needed: dict[Needed, Records] = {}
         self._known: dict[bytes, Needed] = {}
 
@@ -60,7 +66,9 @@ class Scan:
 
     def _keys(self, value: bytes) -> Collection[Needed]:
         """A record of Kafka Streams can hold several session headers, or one further on."""
-        found = set()
+        messages = self._unwrap(value) if self._unwrap else [value]
+        is_encrypted = all(message.startswith(_session_header.MAGIC) for message in messages)
+        found = set() if is_encrypted else {_CLEAR}
         at = value.find(_session_header.MAGIC)
         while at >= 0:
             try:
@@ -72,7 +80,7 @@ class Scan:
                     found.add(Needed("", refused.reason, ""))
                 at += 1  # a later match may be a coincidence
             at = value.find(_session_header.MAGIC, at)
-        return found or [_CLEAR]
+        return found or [_CLEAR if messages else _NULL]
 
     def _key(self, data: bytes) -> Needed:
         known = self._known.get(data)

@@ -14,15 +14,16 @@ from confluent_kafka import (
 )
 
 from strongbox_messages.errors import SettingsError
-from strongbox_messages.scan import Needed, Scan
+from strongbox_messages.scan import Needed, Scan, Unwrap
 
 _TIMEOUT = 30.0  # seconds without a response from brokers
 _BATCH, _GATHER = 10_000, 0.5  # records per batch, and seconds to wait for them
 
 
-def scan(topic: str, client: Mapping[str, str]) -> Scan:
+def scan(topic: str, client: Mapping[str, str], unwrap: Unwrap | None = None) -> Scan:
     """Read all current records of the topic, without changing any group's offsets.
 
+    :param unwrap: see `Scan`.
     :raises SettingsError: when brokers are unreachable or do not answer.
     """
     last_error = [""]
@@ -44,7 +45,7 @@ def scan(topic: str, client: Mapping[str, str]) -> Scan:
     consumer = None
     try:
         consumer = Consumer(options)
-        return _read(consumer, topic)
+        return _read(consumer, topic, Scan(unwrap))
     except KafkaException as error:
         if consumer:
             consumer.poll(0)  # delivers pending error callbacks
@@ -57,7 +58,7 @@ def scan(topic: str, client: Mapping[str, str]) -> Scan:
             consumer.close()
 
 
-def _read(consumer: Consumer, topic: str) -> Scan:
+def _read(consumer: Consumer, topic: str, result: Scan) -> Scan:
     found = consumer.list_topics(topic, _TIMEOUT).topics[topic]
     if found.error:
         raise KafkaException(found.error)
@@ -68,7 +69,6 @@ def _read(consumer: Consumer, topic: str) -> Scan:
         if first < end:
             ends[partition] = end
     consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in ends])
-    result = Scan()
     silent = 0.0
     while ends:
         batch = consumer.consume(_BATCH, _GATHER)
@@ -80,6 +80,8 @@ def _read(consumer: Consumer, topic: str) -> Scan:
             )
         for record in batch:
             partition, offset, error = record.partition(), record.offset(), record.error()
+            if error and error.code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
+                continue  # the client requires a group, but the scan does not use it
             if error and error.code() != KafkaError._PARTITION_EOF:
                 raise KafkaException(error)
             if partition is None or offset is None or partition not in ends:

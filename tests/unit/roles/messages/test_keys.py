@@ -1,6 +1,6 @@
 """Reporting and disabling the keys that topics use, against librdkafka's mock broker."""
 
-import sys
+from pathlib import Path
 from types import SimpleNamespace
 from uuid import uuid4
 
@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 from strongbox_messages import SettingsError, topic_scan
 
-from strongbox.cli import messages_disable_key, messages_key_usage
+from strongbox.cli import messages, messages_disable_key, messages_key_usage
 from strongbox.cli.command_group import CliError
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError
@@ -47,6 +47,8 @@ def broker(site, monkeypatch):
 
 def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, broker, monkeypatch):
     monkeypatch.setattr(messages_key_usage, "AdminClient", Impatient)
+    # The mock broker creates each topic that is asked for; tests/machine covers this check.
+    monkeypatch.setattr(messages_key_usage, "_require_visible_patterns", lambda *_: None)
     site.client("payments")
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     for topic, content in (("orders", value), ("orders", b"clear"), ("other", value)):
@@ -67,8 +69,8 @@ def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, bro
     assert clear == f"  clear: {when}; readers refuse them"
     assert encrypted.startswith("  age:orders ") and encrypted.endswith(f": {when}")
     assert lines("o*") == ["orders:", clear, encrypted, "other:", encrypted]
-    messages = site.cluster("cluster.py").message_encryption_settings
-    assert [*messages_key_usage.report_key_usage(messages, ["ordres*"], CLIENT)] == [
+    declared = site.cluster("cluster.py").message_encryption_settings
+    assert [*messages_key_usage.report_key_usage(declared, ["ordres*"], CLIENT)] == [
         "ordres*: no topic has this prefix"
     ]
     recipients = {"orders": site.settings["custody_recipients"]}
@@ -92,19 +94,61 @@ def test_invalid_client_property_is_reported_in_one_line(site, capfd):
     )
 
 
-def test_keys_command_fails_without_operator_bundle_topics_or_library(site, monkeypatch):
+def test_keys_command_fails_without_a_bundle_or_topics(site):
     result = site.run("messages", "keys", *INVENTORY)
     assert result.exit_code == 1
     assert "strongbox clients issue -i cluster.py --operator admin" in result.output
     site.declare()
     result = site.run("messages", "keys", *INVENTORY)
     assert "messages_topics is empty: name a topic, or '*' for all" in result.output
-    site.declare(orders=ORDERS)
-    monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    result = site.run("messages", "keys", *INVENTORY)
-    assert result.exit_code == 1
-    assert "`pip install confluent-kafka`" in result.output
-    assert "--operator admin" in result.output, "both are reported at once"
+
+
+def test_keys_command_takes_a_readers_bundle_if_there_is_none_of_admin(site):
+    def chosen(*topics):
+        declared = site.cluster("cluster.py").message_encryption_settings
+        return messages._find_local_bundle(declared, topics).parent
+
+    site.declare(orders=ORDERS | {"readers": ["audit", "billing"]})
+    site.client("audit", "--location", "/etc/audit")
+    site.client("billing")
+    assert chosen("orders") == Path("clients/billing")
+    assert chosen("orders", "*") == Path("clients/admin")
+    site.client("admin", "--operator")
+    assert chosen("orders") == Path("clients/admin")
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, monkeypatch, as_json):
+    monkeypatch.setattr(messages_key_usage, "_is_compacted", lambda *_: False)
+    site.client("payments")
+    value = site.writer("payments").encrypt(b"12 EUR", "orders")
+    subscription = b"\x81\x02key" + bytes(4)  # of a foreign-key join: it holds no message
+    for topic, contents in {
+        "orders": (value, None, b"clear", b"", b"clear" + value, b"\xf8SB\x01clear"),
+        "migrated": (b"clear",),
+        "app-a-subscription-registration-topic": (subscription,),
+        "other": (b"clear",),
+    }.items():
+        for content in contents:
+            broker.produce(topic, content, partition=0)
+    assert broker.flush(HANGS_S) == 0
+
+    def errors(topic, clear_until=""):
+        site.declare(
+            **{"orders": ORDERS, "app-*": ORDERS, "migrated": ORDERS | {"clear_until": clear_until}}
+        )
+        declared, lines = site.cluster("cluster.py").message_encryption_settings, []
+        try:
+            lines.extend(messages_key_usage.report_key_usage(declared, [topic], CLIENT, as_json))
+        except CliError as error:
+            assert topic in lines[0], "the listing is printed too"
+            return error.message
+        return ""
+
+    assert errors("orders").startswith("topic orders has 4 unencrypted records: make every")
+    assert errors("migrated", "2020-01-01").startswith("topic migrated has 1 unencrypted record:")
+    assert errors("migrated", "9999-12-31") == ""
+    assert errors("app-a-subscription-registration-topic") == errors("other") == ""
 
 
 def test_disabling_a_custody_key_or_an_invalid_key_id_is_refused(site, monkeypatch):

@@ -1,6 +1,7 @@
 """The printed KMS and Vault policies for topic keys, as AWS and Vault evaluate them."""
 
 import json
+import re
 import ssl
 from base64 import b64decode, b64encode
 from contextlib import closing
@@ -18,6 +19,7 @@ from strongbox_messages.custody.vault import Vault
 from strongbox.roles.messages import kms_vault_policies
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import examples
+from tests.support.key_services.vault import as_printed
 from tests.unit.custody_support import bao
 from tests.unit.roles.messages.bundles_support import INVENTORY, site
 from tests.unit.roles.messages.settings_support import ARN, TOPICS, load
@@ -107,7 +109,7 @@ def test_vault_policy_limits_each_application_to_its_topics(site, bao, tmp_path)
     topics = {name: item | {"keys": [f"vault:{key}"]} for name, item in declared.items()}
     site.write(messages_topics=topics, messages_domain="production", **vault)
     printed = site.run("messages", "policy", *INVENTORY).stdout
-    policies = dict(part.split("\n", 1) for part in printed.split("# Vault policy for ")[1:])
+    policies = dict(re.findall(r"(?s)write \S+-messages-(\w+) - <<'END'\n(.*?)END\n", printed))
     assert policies.keys() == {"payments", "billing", "shop", "till"}
     bao.call("transit/keys/topics", type="aes256-gcm96")
 
@@ -152,6 +154,60 @@ def test_vault_policy_limits_each_application_to_its_topics(site, bao, tmp_path)
         for name, client in clients.items():
             wanted = name in item["writers"], name in item["readers"]
             assert served(client, head) == wanted, (name, topic)
+
+
+@pytest.mark.parametrize("login", ["token", "approle"])
+def test_printed_vault_commands_grant_and_withdraw_a_key(site, bao, tmp_path_factory, login):
+    """The topic with a KMS key shows that its statements do not disturb the commands."""
+    key, role_id = f"printed-{login}/orders", f"{login}-{{name}}"
+    topic = ORDERS | {"keys": [f"vault:{key}"], "readers": ["Audit", "billing"]}
+    site.settings |= {"messages_vault_address": bao.address}
+    if login == "token":
+        site.settings |= {"messages_vault_token_file": "/run/token"}
+    else:
+        site.settings |= {"messages_vault_role_id": role_id, "messages_vault_secret_id_file": "/id"}
+    prefix = f"strongbox-{site.cluster('cluster.py').name}-messages"
+    bao.call(f"sys/policies/acl/{prefix}-foreign", policy='path "a" { capabilities = ["read"] }')
+
+    def run(commands):
+        return as_printed(bao, commands, tmp_path_factory.mktemp("shell")).stdout
+
+    def apply(**topics):
+        site.declare(**topics)
+        printed = site.run("messages", "policy", *INVENTORY).stdout
+        return printed, run(f"set -e\n{printed}")
+
+    printed, output = apply(orders=topic, cards=ORDERS)
+    assert "kms:GenerateDataKey" in output
+
+    def log_in(name):
+        section = printed.partition(f"# For {name}.\n")[2].partition("\n# For ")[0]
+        commands = [f"export VAULT_ADDR={bao.address}", *re.findall(r"(?m)^#   (.*)", section)]
+        secret = run("\n".join(commands)).split()[-1]
+        if login == "approle":
+            ids = {"role_id": role_id.replace("{name}", name), "secret_id": secret}
+            secret = bao.call("auth/approle/login", **ids)["auth"]["client_token"]
+        (site.folder / name).write_text(secret)
+        (site.folder / name).chmod(0o600)
+        return Vault(bao.address, site.folder / name, bao.ca)
+
+    writer, billing, audit = map(log_in, ("payments", "billing", "Audit"))
+    domain = site.cluster("cluster.py").message_encryption_settings.domain
+    made = writer.new_key(key, domain, "orders")
+    head = SessionHeader(bytes(32), domain, "orders", "x", "vault", key, made.version, made.wrapped)
+    assert audit.unwrap(head) == made.key
+    apply(orders=topic | {"readers": ["billing"]})
+    assert billing.unwrap(head) == made.key
+    with pytest.raises(DeniedError):
+        audit.unwrap(head)
+    assert bao.call(f"sys/policies/acl/{prefix}-foreign", "GET")
+
+
+def test_applications_that_would_share_a_vault_policy_are_refused(site):
+    site.settings |= {"messages_vault_address": "https://v", "messages_vault_token_file": "/token"}
+    site.declare(orders=ORDERS | {"keys": ["vault:transit/orders"], "readers": ["Payments"]})
+    result = site.run("messages", "policy", *INVENTORY)
+    assert result.exit_code == 1 and "payments and Payments would share" in result.output
 
 
 def list_base64_spellings(data):
