@@ -100,6 +100,8 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     saved_options = identity.options if identity and not out else RecordedBundleOptions()
     folder = (out or Path(saved_options.out or "clients")) / (identity.name if identity else name)
     bundle_path = location or read_bundle_location(folder) or saved_options.location
+    if not bundle_path and _is_used_in_place(folder):  # a redirection has emptied its settings
+        bundle_path = str(folder.absolute())
     signing_keys = application.list_public_signing_keys()
     if application.writes and not signing_keys:
         raise CliError(
@@ -116,6 +118,12 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     )
     for line in list_signing_key_setup_steps(application, inventory, signing_keys):
         echo_advice(f"strongbox: {line}", err=True)
+
+
+def _is_used_in_place(bundle: Path) -> bool:
+    """Return whether a bundle exists and has its own folder's paths, not those of --location."""
+    file = bundle / client_bundle.LIBRDKAFKA
+    return file.exists() and f"={bundle.absolute()}/".encode() in read_file(file)
 
 
 def _authenticate_writer_keys(cluster: Cluster) -> TrustAnchor:
@@ -204,8 +212,7 @@ def _find_local_bundle(settings: MessagesSettings, topics: Sequence[str]) -> Pat
         return _ADMIN_CLIENT
     for reader in sorted(readers):
         file = Path("clients", reader, client_bundle.LIBRDKAFKA)
-        # A bundle that was issued with --location has paths of another machine.
-        if file.exists() and f"={file.parent.absolute()}/".encode() in read_file(file):
+        if _is_used_in_place(file.parent):
             echo_advice(f"strongbox: reading as {reader}, with {file}", err=True)
             return file
     return _ADMIN_CLIENT

@@ -47,7 +47,7 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
     ) -> None:
         self._deserialize_value = ValueDeserializer(decryptor, inner)
         client_config = build_client_config(config, self._deserialize_value)
-        await super().__init__(client_config, **options)  # type: ignore[misc]
+        await super().__init__(client_config, **options)
         self._delivery = Delivery(self._consumer, not stores_offsets_itself(config))
         self._consumer = self._delivery  # type: ignore[assignment]  # for the inherited methods
         self._reading = asyncio.Lock()  # another task must not pass a record that waits for its key

@@ -117,6 +117,15 @@ def test_keys_command_takes_a_readers_bundle_if_there_is_none_of_admin(site):
     assert chosen("orders") == Path("clients/admin")
 
 
+def test_writers_settings_can_be_redirected_into_its_bundle(site):
+    site.client("payments")
+    file = site.bundle("payments", "messages.properties")
+    before = file.read_text()
+    file.write_text("")  # as the shell does
+    site.replace_settings("payments")
+    assert file.read_text() == before
+
+
 @pytest.mark.parametrize("as_json", [False, True])
 def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, monkeypatch, as_json):
     monkeypatch.setattr(messages_key_usage, "_is_compacted", lambda *_: False)
