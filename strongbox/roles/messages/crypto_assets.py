@@ -74,8 +74,8 @@ def _inventory_entries_for_key(
     else:
         rotation = (
             "have each reader create an identity with `python -m strongbox_messages reader FILE`, "
-            "add the recipients to messages_age_recipients under a new key name and to "
-            f'{DATES_SETTING}, then move the topics to that key: see "Rotate a key" in '
+            "replace the recipients in messages_age_recipients, add them to "
+            f'{DATES_SETTING}, then update the writers: see "Rotate a key" in '
             "`strongbox help messages`. Readers need the old identity too, until the old records "
             "are deleted"
         )

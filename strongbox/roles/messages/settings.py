@@ -14,7 +14,13 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, model_validator
 
-from strongbox.engine.settings import RemotePath, RoleSettings, Settings, refuse_long_topic_name
+from strongbox.engine.settings import (
+    RemotePath,
+    RoleSettings,
+    Settings,
+    refuse_long_topic_name,
+    validate_absolute_path,
+)
 from strongbox.roles.custody.age import Recipients
 from strongbox.roles.custody.aws_kms import ARN
 from strongbox.roles.custody.vault.connection import DEFAULT_TOKEN_FILE, VaultConnection
@@ -93,6 +99,12 @@ def _validate_session_id(value: str) -> str:
     return value
 
 
+def _validate_application_path(value: str) -> str:
+    validate_absolute_path(value.replace("{name}", "NAME"))
+    return value
+
+
+ApplicationPath = Annotated[str, AfterValidator(_validate_application_path)]
 Name = Annotated[str, AfterValidator(_validate_name)]
 Url = Annotated[str, AfterValidator(_validate_url)]
 
@@ -160,8 +172,10 @@ class MessagesSettings(RoleSettings):
         description="For each `age:NAME` key in messages_topics: the age recipients (public keys, "
         "age1…) of all readers, by NAME.",
     )
-    age_identity_file: RemotePath = Field(
-        default="", description="Path of the age identity on the readers' machines."
+    age_identity_file: ApplicationPath = Field(
+        default="",
+        description="Path of the age identity on the readers' machines. "
+        "`{name}` stands for the application's name.",
     )
     join_secret_files: dict[Name, RemotePath] = Field(
         default={},
@@ -179,8 +193,10 @@ class MessagesSettings(RoleSettings):
         description="URL of Vault or OpenBao for applications, such as "
         "https://vault.example.com:8200.",
     )
-    vault_token_file: RemotePath = Field(
-        default="", description="Path of the Vault token on the applications' machines."
+    vault_token_file: ApplicationPath = Field(
+        default="",
+        description="Path of the Vault token on the applications' machines. "
+        "`{name}` stands for the application's name.",
     )
     vault_ca_file: RemotePath = Field(
         default="",
@@ -195,8 +211,10 @@ class MessagesSettings(RoleSettings):
         description="Role ID with which applications log in by AppRole, instead of a token. "
         "`{name}` stands for the application's name.",
     )
-    vault_secret_id_file: RemotePath = Field(
-        default="", description="Path of the AppRole's secret ID on the applications' machines."
+    vault_secret_id_file: ApplicationPath = Field(
+        default="",
+        description="Path of the AppRole's secret ID on the applications' machines. "
+        "`{name}` stands for the application's name.",
     )
     vault_approle: str = Field(
         default="approle", description=VaultConnection.model_fields["approle"].description

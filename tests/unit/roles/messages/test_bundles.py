@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 from strongbox_messages import DecryptionError, load_properties
 from strongbox_messages import SettingsError as LibraryError
+from strongbox_messages._serialization import ValueDeserializer
 
 from strongbox.inventory.cluster import RawInventoryHost
 from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
@@ -76,7 +77,7 @@ def test_header_list_of_one_topic_does_not_apply_to_another_topic(site):
     site.declare(orders=ORDERS | {"headers": ["kind"], "mirrors": ["eu.orders"]}, refunds=ORDERS)
     site.client("payments")
     site.client("billing")
-    deserialize = site.reader("billing").deserializer(lambda _, context: context.headers)
+    deserialize = ValueDeserializer(site.reader("billing"), lambda _, context: context.headers)
 
     def seen(topic, origin):
         value = site.writer("payments").encrypt(b"", origin)
