@@ -10,7 +10,15 @@ from __future__ import annotations
 
 import re
 
-from strongbox.operator_io.secret_definition import MASK, SECRET_WORD, mask_between_kafka_errors
+from strongbox.operator_io.secret_definition import (
+    BEFORE_HTTP_CREDENTIAL,
+    BEFORE_SALT,
+    BEFORE_SQL_PASSWORD,
+    MASK,
+    SALT,
+    SECRET_WORD,
+    mask_between_kafka_errors,
+)
 
 _NAME = "[A-Za-z0-9_./-]"
 # A file has no prose, so "pass" counts anywhere. `user_NAME` is how Kafka's PLAIN login module
@@ -41,6 +49,8 @@ _RULES = (
     (_REFERENCE, rf"\1{_KEPT}\2{_KEPT}\4{_KEPT}}}"),
     (_PATH, rf"\1{_KEPT}\2{_KEPT}\3"),
     (rf"({_KEY_BEGINS}).*", rf"\1{MASK}"),
+    (f"({BEFORE_SALT}){SALT}", rf"\1{MASK}"),
+    (f"({BEFORE_SQL_PASSWORD}|{BEFORE_HTTP_CREDENTIAL}).+", rf"\1{MASK}"),
     (_VALUE, rf"\1\2{MASK}"),
     *_FORMS,
     (_KEPT, ""),

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from strongbox.operator_io.declarations import format_declaration
-from strongbox.operator_io.secret_definition import MASK
+from strongbox.operator_io.secret_definition import MASK, mask_salts
 from strongbox.roles.connectors.mirrors import parse_mirror_topics
 from strongbox.roles.connectors.plan import Config, is_secret_reference
 from strongbox.roles.connectors.settings import (
@@ -49,7 +49,8 @@ def _build_entry(name: str, config: Config) -> dict[str, Any]:
         entry["consumes"] = [topic.strip() for topic in config["topics"].split(",")]
     else:
         entry["consumes" if "topics.regex" in config else "produces"] = ["TOPIC"]
-    for key, value in sorted(config.items()):
+    for number, (real_key, value) in enumerate(sorted(config.items())):
+        key = mask_salts(real_key, f"SALT{number}")  # numbered, as names may differ only there
         if find_property_name_problem(key):  # strongbox sets it, or forbids it
             continue
         if MASK in value or is_secret_reference(value) or find_property_value_problem(key, value):

@@ -13,8 +13,11 @@ from typing import Any, NamedTuple
 from strongbox.operator_io._change import Change, list_unmarked_lines
 from strongbox.operator_io.secret_definition import (
     MASK,
+    embeds_secret,
+    has_credential_header,
     is_plaintext_secret,
     mask_embedded_secrets,
+    mask_salts,
     may_name_secret,
 )
 
@@ -214,13 +217,13 @@ def _list_config_changes(name: str, current: Config, new: Config) -> list[Change
     for key in sorted(current.keys() | new.keys()):
         if current.get(key) == new.get(key):
             continue
-        former = ""
+        former, label = "", f"{name}: {mask_salts(key)}"
         if key in current:
             # A value that moves to 'secrets' was a secret all along, so mask the old one.
             moves = new.get(key, "").startswith("${dir:") and "${dir:" not in current[key]
-            former = f"- {name}: {key}={MASK if moves else mask_property_value(key, current[key])}"
+            former = f"- {label}={MASK if moves else mask_property_value(key, current[key])}"
         if key in new:
-            changes.append(Change(f"+ {name}: {key}={mask_property_value(key, new[key])}", former))
+            changes.append(Change(f"+ {label}={mask_property_value(key, new[key])}", former))
         else:
             changes.append(Change(former))
     return changes
@@ -233,7 +236,10 @@ def mask_property_value(key: str, value: str) -> str:
     """
     if re.fullmatch(r"\$\{[^}]*\}", value):
         return value
-    rest = re.sub(r"(?<=://)[^/@\s]+@", f"{MASK}@", mask_embedded_secrets(value))
+    if has_credential_header(key, value):
+        return MASK
+    rest = mask_embedded_secrets(value) if embeds_secret(key, value) else value
+    rest = re.sub(r"(?<=://)[^/@\s]+@", f"{MASK}@", rest)
     is_whole = may_name_secret(key) or (rest == value and is_plaintext_secret(key, value))
     return MASK if is_whole else rest
 
@@ -243,7 +249,7 @@ def describe_differing_properties(name: str, there: Config, new: Config) -> list
     secret.
     """
     return [
-        f"{name}: {key} is not as declared: run deploys/connectors.py"
+        f"{name}: {mask_salts(key)} is not as declared: run deploys/connectors.py"
         for key in sorted(there.keys() | new.keys())
         if there.get(key) != new.get(key)
     ]

@@ -19,7 +19,7 @@ from strongbox.engine.settings import (
     validate_principal_name,
 )
 from strongbox.operator_io import secret_source
-from strongbox.operator_io.secret_definition import embeds_secret, is_plaintext_secret
+from strongbox.operator_io.secret_definition import embeds_secret, is_plaintext_secret, mask_salts
 from strongbox.operator_io.secret_source import Secret, SecretError, parse_command_setting
 from strongbox.operator_io.text import decode_text, strip_invisible
 from strongbox.services import kafka_config_validation
@@ -54,8 +54,9 @@ def find_property_name_problem(name: str) -> str:
     """Return why no connector may set a property, in 'settings' or in 'secrets'; else empty."""
     if not _SETTING.fullmatch(name):
         return (
-            f"{name[:60]!r} is not a valid connector property name: write it as the connector "
-            "documents it, such as topic.prefix, in up to 200 characters"
+            f"{mask_salts(name)[:60]!r} is not a valid connector property name: write it as the "
+            "connector documents it, such as topic.prefix, in up to 200 letters, digits, '.', '_' "
+            "and '-'"
         )
     if (found := _OVERRIDE.fullmatch(name)) and found[2] not in CLIENT_OVERRIDES:
         override_problem = (
@@ -69,13 +70,14 @@ def find_property_name_problem(name: str) -> str:
 
 def find_property_value_problem(name: str, value: str) -> str:
     """Return why a value may not be in 'settings'; else empty."""
+    name = mask_salts(name)
     if _REFERENCE.search(value):
         return (
             f"{name} has a config provider reference (${{…:…}}), which is not allowed in "
             "'settings': write a plain value itself; for a secret, move the property to "
             "'secrets' and name its file or command there"
         )
-    if embeds_secret(value):
+    if embeds_secret(name, value):
         return (
             f"{name} contains a secret, which is not allowed in 'settings': put the whole "
             "value into a file, and name its file or command in 'secrets'"

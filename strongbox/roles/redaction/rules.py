@@ -19,7 +19,14 @@ from pydantic_core import ErrorDetails
 
 from strongbox.operator_io.kafka_error_codes import KAFKA_ERROR, KAFKA_ERROR_CODES
 from strongbox.operator_io.limited_read import read_file
-from strongbox.operator_io.secret_definition import MASK, SECRET_WORD
+from strongbox.operator_io.secret_definition import (
+    BEFORE_HTTP_CREDENTIAL,
+    BEFORE_SALT,
+    BEFORE_SQL_PASSWORD,
+    MASK,
+    SALT,
+    SECRET_WORD,
+)
 from strongbox.operator_io.text import decode_text
 from strongbox.system.possessive_regex import compile_possessive_pattern
 
@@ -61,6 +68,23 @@ _RANDOM_WORD = (
     rf"|[\w.]{{1,200}}+(?<=Exception)|{_SERVER}"
     r"|[\w.]{1,60}+=\*{8})[.,:;)]{0,2}+(?!\S))"
 )
+_AFTER_ID_NAME = "|".join(
+    f"(?<={name})"
+    for name in (
+        "session", "sessionid", "session[ _]id", "ephemeralowner", "owner(?= ')", "zxid", "epoch",
+        "offset", "producerid", "producer[ _]id", "timestamp", "nanos", r"\bscn", r"\blsn",
+        "digest",
+    )
+)  # fmt: skip
+# The start of a long number that is no card's. ZooKeeper's session IDs have 18 digits, and begin
+# with about 72 times the server's ID.
+_OTHER_NUMBER = "(?=[0-9]{14})(?:" + "|".join((
+    r"(?<=\d\.)",  # a fraction
+    r"(?=\d{17})(?<=[\s=,']-)",  # a negative number
+    r"2[0189]",  # no scheme's, but a date's or a session's
+    r"(?=\d{18}(?!\d))(?!35|49|50[0-3]|56|589|6[0-37])",
+    *(rf"(?i:(?<=(?:{_AFTER_ID_NAME})[ =:'\"]{{{width}}}))" for width in (1, 2, 3)),
+)) + ")"  # fmt: skip
 
 
 class RedactionRuleError(ValueError):
@@ -173,6 +197,11 @@ def _fill_placeholders(rule: RedactionRule) -> RedactionRule:
     for placeholder, text in (
         ("<secret-word>", SECRET_WORD),
         ("<for-secret-name>", _FOR_SECRET_NAME),
+        ("<before-salt>", BEFORE_SALT),
+        ("<salt>", SALT),
+        ("<before-sql-password>", BEFORE_SQL_PASSWORD),
+        ("<before-http-credential>", BEFORE_HTTP_CREDENTIAL),
+        ("<other-number>", _OTHER_NUMBER),
         ("<reason>", _REASON),
         ("<random-word>", _RANDOM_WORD),
         ("<kafka-error>", KAFKA_ERROR),

@@ -44,6 +44,34 @@
   spares:
     - 'Unable to find LoginModule class: com.example.Missing'
 
+# Debezium has a salt in a property's name. Its value, a list of columns, stays.
+- name: salts-in-names
+  pattern: '(?i)(<before-salt>)<salt>'
+  hides:
+    - 'column.mask.hash.v2.SHA-512.with.salt.«kettle» = shop.users.phone'
+  spares:
+    - 'hashed with salt. Done'
+
+# Connectors log the statements that they skip or cannot parse. MySQL's REPLACE has the old password.
+- name: sql-passwords
+  pattern: '(?i)(<before-sql-password>)[^\n]++(?:\s{1,80}+replace\s{1,80}+[''"][^\n]*+)?'
+  hides:
+    - "CREATE USER 'bob'@'%' IDENTIFIED BY '«kettle»'"
+    - 'alter user bob identified by «kettle» account unlock'
+    - "ALTER ROLE bob WITH ENCRYPTED PASSWORD '«kettle»'"
+  spares:
+    - 'A replica is identified by its directory'
+    - 'ALTER TABLE users ADD password VARCHAR(60)'
+
+# The next rule has the headers that are named like a secret.
+- name: http-credentials
+  pattern: '(?i)(<before-http-credential>)[^\n]++'
+  hides:
+    - 'headers = Accept:text/plain|X-Functions-Key:«k3tt1e4711kettle»'
+    - 'header.1.value = Token «k3tt1e4711kettle»'
+  spares:
+    - 'headers = X-Partition-Key: customer_id'
+
 # To the end of the line, whatever stands there: a password may hold commas, braces and blanks.
 # Only the name of a Kafka error ends it sooner, as a topic may be named like a secret.
 # rules.py fills in the <placeholders>.
@@ -134,9 +162,9 @@
     - 'SCRAM-SHA-512 needs at least 4096 iterations'
 
 # Numbers that begin and are grouped as those of the card schemes. Times in milliseconds are not, nor
-# are hexadecimal ids, such as those of ZooKeeper's sessions.
+# are hexadecimal IDs, nor the decimal ones that rules.py describes.
 - name: card-numbers
-  pattern: '[2-6](?<!\d\d)(?<!0x\d)\d{3}(?:(?:[ -]?\d{4}){3}(?:[ -]?\d{1,3})?|(?<=3\d{3})[ -]?\d{6}[ -]?\d{4,5})(?![\da-f])'
+  pattern: '(?=[2-6])(?<!\d)(?<!0x)(?!<other-number>)[2-6]\d{3}(?:(?:[ -]?\d{4}){3}(?:[ -]?\d{1,3})?|(?<=3\d{3})[ -]?\d{6}[ -]?\d{4,5})(?![\da-f])'
   hides:
     - 'paid with «4111111111111111»'
     - 'paid with «5500 0000 0000 0004»,'
@@ -146,6 +174,7 @@
   spares:
     - 'segment.ms 1798761599999, offset 123456789'
     - 'Expiring session 0x300002530890003, timeout of 30000ms exceeded'
+    - 'Stat of the znode: 25,25,1,0,0,216172782500000001,202'
     - 'run 9e33040529565741e83525973'
 
 # Who was refused something must be told, also when people log in by their addresses.

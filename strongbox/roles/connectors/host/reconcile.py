@@ -20,6 +20,7 @@ from strongbox.operator_io.secret_definition import (
     embeds_secret,
     is_plaintext_secret,
     mask_embedded_secrets,
+    mask_salts,
 )
 from strongbox.roles.connectors.host.retrying_rest_client import (
     ConnectRestError,
@@ -393,7 +394,8 @@ def find_plaintext_secrets(rest: RetryingRestClient, kept: Collection[str]) -> l
     for name, item in sorted(parse_connectors(rest("GET", _ALL)).items()):
         passwords = _fetch_password_properties(rest, item.config["connector.class"])
         lines += [
-            f"{name}: {key} contains a plaintext secret: name its file or command in 'secrets'"
+            f"{name}: {mask_salts(key)} contains a plaintext secret: name its file or command in "
+            "'secrets'"
             for key, value in sorted(item.config.items())
             if (
                 key in passwords
@@ -402,7 +404,7 @@ def find_plaintext_secrets(rest: RetryingRestClient, kept: Collection[str]) -> l
                 and not is_secret_reference(value)
             )
             or (is_plaintext_secret(key, value) and not is_secret_reference(value))
-            or embeds_secret(value)
+            or embeds_secret(key, value)
             or _contains_secret(value, kept)
         ]
         copies = {

@@ -23,6 +23,7 @@ from strongbox.roles.redaction.rules import (
 )
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import examples
+from tests.unit.roles.redaction.lines_support import MASKED, UNCHANGED
 from tests.unit.roles.redaction.patterns_support import make_pattern, vary
 from tests.unit.roles.tls.keystores_support import java_compiles
 
@@ -46,6 +47,11 @@ KINDS = {
     "password in JSON": ('{"password": "%s"}', PASSWORD),
     "password as a value": ("ConfigEntry(name=ssl.key.password, value=%s", PASSWORD),
     "password that is refused": ("Invalid value %s for configuration ssl.key.password", PASSWORD),
+    "password in SQL": ("ALTER USER 'a'@'%%' IDENTIFIED BY '%s'", PASSWORD),
+    "password in SQL, without quotes": ("create user a identified by %s", WORD),
+    "password in PostgreSQL": ("ALTER ROLE a PASSWORD '%s'", WORD),
+    "salt in a name": ("column.mask.hash.SHA-256.with.salt.%s = a.b.c", WORD),
+    "key in a header": ("X-Functions-Key: 4a7%s", WORD),
     "password in a URL": ("https://alice:%s@example.com/", WORD),
     "signature in a URL": ("https://example.com/a?x=1&sig=%s", WORD),
     "login module": ('PlainLoginModule required\n  username="a"\n  user_b="%s";', WORD),
@@ -318,11 +324,20 @@ def test_rule_is_skipped_for_an_ordinary_line(java, rule):
     assert java.classify(rule.pattern, line) == ["skipped"]
 
 
+@pytest.mark.parametrize("line", [*MASKED, *UNCHANGED])
+def test_java_treats_the_lines_of_connectors_and_zookeeper_as_python_does(java, line):
+    text, _ = extract_example_secrets(line)
+    assert java.redact(text) == redact_log_text(text, RULES)
+
+
 @pytest.mark.parametrize(
     "unit",
     ["a", "1", "4", " ", "\n", "-", "-----BEGIN PRIVATE KEY", "password", 'LoginModule required "',
      "a@", "@a.", "AB12", "4111 ", "://", "://a:", "://a:@", "jdbc:a/", "eyJa.", "salt=",
      "salt=[", '\\"', 'password\\', "password,a=,", "Invalid value ", " for configuration ",
+     "grant ", "set role ", "create user '", "create user ' ", "password for '", "connect to '",
+     "identified ", "IDENTIFIED WITH ", f"grant identified{' ' * 80}", f"password{' ' * 80}",
+     "alter /*", "with.salt.", "x-", "x-key:", "=Key ", "session 2222222222222222 ", "2" * 18 + ",",
      "a token: the ", f"Invalid value for configuration {'a' * 60}"],
 )  # fmt: skip
 def test_default_rules_do_not_time_out_on_pathological_input(java, unit):
