@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 
 from strongbox.operator_io._change import Change, list_unmarked_lines
 from strongbox.protocol.kafka_api import Acl
@@ -23,7 +23,21 @@ OPERATIONS_OF = {
 }
 TOPIC_NAME = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}")
 _ACL_SYNTAX = re.compile(
-    r"([A-Za-z_]+(?: *, *[A-Za-z_]+)*) +([A-Za-z_-]+)(?: +(?!from )(.*?))?(?: +from +(\S+))?"
+    r"([A-Za-z_]+(?: *, *[A-Za-z_]+)*) +([A-Za-z_-]+)"
+    r"""(?: +(?!from )(".*"|'.*'|.*?))?(?: +from +(\S+))?"""
+)
+_QUOTED = re.compile(r"""(["'])(.*)\1""")
+# Within a name, these are more likely the rest of a mistyped ACL.
+_MISPLACED_ADDRESS = re.compile(
+    r"(?i)(?:^|\s)from(?:\W*$|[\s:=].*(?:[\d.:*]|localhost))"
+    r"|(?:\s(?:\S*?\W)?|from|[@=])(?:\d+(?:\.\d+){3}|\d+\.[\d.]*\*|[\da-f]*::|(?:[\da-f]+:){7})"
+    r"|\s(?:form|fro|frm|fom|on|at|hosts?|ip|--\S+)[\s:=]+(?:\*|localhost|\S+\.\w+)$"
+)
+_MISPLACED_SYNTAX = re.compile(
+    r"""^["'`“‘]|["`”’]$|[^\S ]|[\u200b-\u200f\ufeff]|\s(?:#|--|(?i:prefixed|literal)$)"""  # noqa: RUF001
+    r"|\s(?:and|or) +(?i:topic|group|transactional.id) "
+    rf"|(?:All|{'|'.join(' '.join(OPERATIONS_OF.values()).split())}) +"
+    r"(?:topic |group |transactional.id |cluster\b)"
 )
 ResourcePattern = tuple[str, str, str]  # resource type, name and pattern type
 
@@ -62,7 +76,7 @@ def parse_acls(text: str, principal: str, allows: bool) -> list[Acl]:
     """
     match = _ACL_SYNTAX.fullmatch(text.strip())
     kind = match[2].upper().replace("-", "_") if match else ""
-    name = (match[3] if match else "") or ""
+    name = _parse_name(match[3] or "", text) if match and kind in OPERATIONS_OF else ""
     has_name = name not in ("", CLUSTER) if kind == "CLUSTER" else bool(name)
     if not match or kind not in OPERATIONS_OF or has_name is (kind == "CLUSTER"):
         raise ValueError(
@@ -89,21 +103,71 @@ def parse_acls(text: str, principal: str, allows: bool) -> list[Acl]:
     ]
 
 
-def _normalize_acl_host(text: str) -> str:
-    """Validate an ACL's IP address and format it as Java does.
+def _parse_name(name: str, text: str) -> str:
+    """Return a resource's name without its quotes.
 
-    Kafka compares addresses as text, and matches neither host names nor networks.
+    A group's name may have any character, so a mistake in the ACL *text* would become part of it.
+    """
+    if quoted := _QUOTED.fullmatch(name):
+        return quoted[2]
+    if _MISPLACED_ADDRESS.search(name):
+        raise ValueError(
+            f"{text[:80]!r}: the name would be {name[:80]!r}: end each ACL with 'from' and one IP "
+            "address or network, or put the name in quotes if it is right"
+        )
+    if _MISPLACED_SYNTAX.search(name):
+        raise ValueError(
+            f"{text[:80]!r}: the name would be {name[:80]!r}: write each ACL as a text of its own, "
+            "with only the name after the type, or put the name in quotes if it is right"
+        )
+    return name
+
+
+def _format_name(name: str) -> str:
+    needs_quotes = (
+        _MISPLACED_ADDRESS.search(name)
+        or _MISPLACED_SYNTAX.search(name)
+        or "from" in name.split(" ")
+    )
+    return f'"{name}"' if needs_quotes else name
+
+
+def _normalize_network(text: str) -> str:
+    try:
+        network = ip_network(text, strict=False)
+    except ValueError:
+        network = None
+    # Java takes an IPv4-mapped address for IPv4, so such a network would match no client.
+    if network is None or "%" in text or getattr(network.network_address, "ipv4_mapped", None):
+        raise ValueError(
+            f"{text[:80]!r} after 'from' is not a network: write a single one in each ACL, such as "
+            "192.0.2.0/24 or 2001:db8::/32"
+        )
+    address = ip_address(text.partition("/")[0])
+    if address != network.network_address:
+        raise ValueError(
+            f"{text!r} after 'from' is not the start of a network: write {network} for the "
+            f"network, or {address} for that IP address"
+        )
+    return str(network)
+
+
+def _normalize_acl_host(text: str) -> str:
+    """Validate an ACL's IP address or network. Kafka compares an address as text, so it is
+    formatted as Java does.
     """
     if text == "*":
         return text
+    if "/" in text:
+        return _normalize_network(text)
     try:
         address = ip_address(text)
     except ValueError:
         address = None
     if address is None or "%" in text:
         raise ValueError(
-            f"{text[:80]!r} after 'from' is not an IP address: write a single one in each ACL, as "
-            "Kafka matches neither host names nor networks"
+            f"{text[:80]!r} after 'from' is not an IP address or network: write a single one in "
+            "each ACL; Kafka matches no host names"
         )
     if address.version == 4:
         return str(address)
@@ -129,7 +193,8 @@ def format_acls(acls: Iterable[Acl]) -> dict[str, list[str]]:
     by_principal: dict[str, list[str]] = {}
     for (principal, denied, (kind, name, pattern), host), operations in sorted(grouped.items()):
         text = f"{', '.join(operations)} {kind.lower().replace('_', '-')}"
-        text += "" if kind == "CLUSTER" else f" {name}{'*' if pattern == 'PREFIXED' else ''}"
+        resource = _format_name(f"{name}*" if pattern == "PREFIXED" else name)
+        text += "" if kind == "CLUSTER" else f" {resource}"
         text += "" if host == "*" else f" from {host}"
         by_principal.setdefault(principal.removeprefix("User:"), []).append(
             ("not " if denied else "") + text

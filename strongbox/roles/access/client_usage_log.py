@@ -9,6 +9,7 @@ from typing import Any
 
 from strongbox.protocol.kafka_api import CLIENT_ID, Acl
 from strongbox.roles.access import acl_format
+from strongbox.roles.access.acl_networks import is_in_network
 from strongbox.roles.access.host.usage_log import (
     UUID_PATTERN,
     UsageLog,
@@ -157,7 +158,9 @@ def _is_authorized(use: UsageRecord, acls: _AclIndex) -> bool:
     matching = [
         acl
         for acl in acls.find(use)
-        if acl.host in ("*", use.address) or (use.address == MERGED_ADDRESS and not acl.allows)
+        if acl.host in ("*", use.address)
+        or is_in_network(use.address, acl.host)
+        or (use.address == MERGED_ADDRESS and not acl.allows)
     ]
     if any(not acl.allows and acl.operation in (use.operation, "ALL") for acl in matching):
         return False

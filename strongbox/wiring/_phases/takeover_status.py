@@ -24,6 +24,7 @@ from strongbox.protocol.kafka_api import (
     parse_metadata,
 )
 from strongbox.roles.access.acl_format import format_acls
+from strongbox.roles.access.acl_networks import select_enforced_acls
 from strongbox.roles.access.client_usage_log import (
     filter_application_usage,
     find_missing_acls,
@@ -78,6 +79,7 @@ from strongbox.wiring.access import (
 )
 from strongbox.wiring.desired_placement import declared_replica_placement
 from strongbox.wiring.host_context import CONTROLLER_WIRING, KAFKA_WIRING, get_host_context
+from strongbox.wiring.shared_role_inputs import node_kafka_release
 
 # Phases whose next step depends on which clients use the brokers.
 _CLIENT_CHECK_PHASES = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)
@@ -443,7 +445,10 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str) -> dict[str, An
             "brokers are running, then run again"
         ) from None
     acls, declared = listing.acls, desired_access_state(cluster)
-    missing = find_missing_acls([use for use in recent_uses if use.who != ANONYMOUS], acls)
+    in_force = select_enforced_acls(
+        acls, node_kafka_release(cluster.nodes[name]).line.metadata_level
+    )
+    missing = find_missing_acls([use for use in recent_uses if use.who != ANONYMOUS], in_force)
     undeclared_acls = format_acls(plan_undeclared_acls(ObservedAccess(acls=acls), declared))
     users = [user for user, _ in listing.scram_users]
     return {

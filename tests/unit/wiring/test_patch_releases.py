@@ -112,6 +112,14 @@ def test_new_property_goes_to_the_trials_of_brokers_and_controllers(tmp_path):
         assert rb"request.max.nesting=a\\b" in trial.properties
 
 
+def test_network_in_an_acl_is_refused_only_on_3_9(tmp_path):
+    acls = {"etl": {"may_not": "All topic orders from 192.0.2.0/24"}}
+    assert archive_problems(declare(tmp_path, access_acls=acls)) == []
+    old = declare(tmp_path, "3.9.3", groups=("zookeepers", "brokers"), access_acls=acls)
+    (problem,) = archive_problems(old)
+    assert "Kafka 3.9 matches no network, such as 192.0.2.0/24" in problem
+
+
 def test_property_of_kafka_4_is_accepted_on_3_9_only_as_a_backport(tmp_path):
     settings = {"kafka_config": {"group.streams.max.size": 9}, "groups": ("zookeepers", "brokers")}
     (problem,) = archive_problems(declare(tmp_path, "3.9.3", **settings))

@@ -44,7 +44,7 @@ def test_printed_entry_has_the_declared_acls_too():
         {"principal": "shop"},
         {"principal": "User:x': {}}\nimport os #"},
         {"name": "orders*"},
-        {"kind": "GROUP", "name": "etl from 192.0.2.7"},
+        {"kind": "GROUP", "name": "etl,billing"},
         {"kind": "DELEGATION_TOKEN"},
         {"host": "app.example"},
     ],

@@ -39,7 +39,7 @@ from tests.unit.roles.access.settings_support import cluster
         ("acls", {"billing": {"groups": "x,y"}}, "write several as a list"),
         ("acls", {"billing": {"may_not": "All group x, y"}}, "write several as a list"),
         ("acls", {"billing": {"may_not": "Write topic orders, bills"}}, "'orders, bills' is no"),
-        ("acls", {"billing": {"may_not": "All topic a from 10.0.0.0/8"}}, "write a single one"),
+        ("acls", {"billing": {"may_not": "All topic a from 10.0.0.0/33"}}, "write a single one"),
         ("acls", {"billing": {"may_not": "All topic a from host.example"}}, "write a single one"),
         ("quotas", {"billing": {"consumer": 1}}, "use producer_byte_rate, consumer_byte_rate"),
         ("quotas", {"billing": {"consumer_byte_rate": 0}}, "must be more than 0"),
