@@ -110,8 +110,7 @@ class SshTarget:
             (file := Path(folder, "known_hosts")).touch()
             options = (
                 "StrictHostKeyChecking=accept-new",
-                f'UserKnownHostsFile="{file}"',
-                "GlobalKnownHostsFile=none",
+                *self._list_options_to_trust_only(file),
                 "PreferredAuthentications=none",
             )
             output = self._run_ssh(options, "")
@@ -142,7 +141,7 @@ class SshTarget:
         """
         options = ["StrictHostKeyChecking=yes"]
         if self.known_hosts:
-            options += [f'UserKnownHostsFile="{self.known_hosts}"', "GlobalKnownHostsFile=none"]
+            options += self._list_options_to_trust_only(self.known_hosts)
         marker = secrets.token_hex(8)
         output = self._run_ssh(
             options, f"echo {marker}; {{\n{script}\n}} </dev/null 2>/dev/null; echo {marker}\n"
@@ -152,6 +151,12 @@ class SshTarget:
         if re.search(r"No \S+ host key is known", output) and "HAS CHANGED" not in output:
             raise UnknownHostKeyError(str(self._explain_failure(output)))
         raise self._explain_failure(output)
+
+    def _list_options_to_trust_only(self, file: Path) -> list[str]:
+        options = [f'UserKnownHostsFile="{file}"', "GlobalKnownHostsFile=none"]
+        if self.resolve()["knownhostscommand"]:  # OpenSSH before 8.5 rejects the option
+            options.append("KnownHostsCommand=none")
+        return options
 
     @contextmanager
     def _write_config(self) -> Iterator[str]:

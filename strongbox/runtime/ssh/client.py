@@ -41,6 +41,7 @@ from strongbox.runtime.ssh.config import (
     make_proxy_environment,
     write_ssh_config,
 )
+from strongbox.runtime.ssh.host_key_options import HostKeyVerifier, has_host_key_options
 from strongbox.runtime.ssh.transport import LimitedTransport
 
 # sshd drops some connections while ten are authenticating (MaxStartups), so concurrent logins at a
@@ -146,7 +147,8 @@ class OpenSshClient(_LimitedClient):
     _route: tuple[str | None, str, str, int] | None = None
 
     def connect(self, hostname: str, **options: Any) -> None:  # type: ignore[override]
-        self._known_hosts_file = options.get("_pyinfra_ssh_known_hosts_file")
+        # Taken from pyinfra, which would override the files that `parse_config` returns.
+        self._known_hosts_file = options.pop("_pyinfra_ssh_known_hosts_file", None)
         super().connect(hostname, **options)
 
     def parse_config(
@@ -164,6 +166,9 @@ class OpenSshClient(_LimitedClient):
         overrides = {} if initial_cfg is None else initial_cfg
         checking = strict_host_key_checking or "yes"
         timeout = overrides.get("timeout") or _TIMEOUT_S
+        policy = _get_host_key_policy(checking)
+        own_file = self._known_hosts_file
+        own_files: tuple[str, ...] = (str(Path(own_file).expanduser()),) if own_file else ()
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
             file = write_ssh_config(folder, named=ssh_config_file, known=self._known_hosts_file)
             try:
@@ -174,12 +179,19 @@ class OpenSshClient(_LimitedClient):
                 parsed = self._parse_config_without_ssh(
                     hostname, overrides, ssh_config_file, strict_host_key_checking, reason
                 )
-                return *parsed[:3], _get_host_key_policy(checking), *parsed[4:]
+                return *parsed[:3], policy, own_files or parsed[4], *parsed[5:]
             name, port = resolved["hostname"], int(resolved["port"])
             config: dict[str, Any] = {"username": resolved["user"], "port": port}
             config["banner_timeout"] = timeout  # a host that hangs still accepts connections
+            files, key_type = own_files or _list_known_hosts_files(resolved), ""
+            if has_host_key_options(resolved):
+                policy = HostKeyVerifier(resolved, files, uses_command=not own_files)
+                files, key_type = (), policy.find_known_key_type(_get_known_hosts_name(resolved))
             config["transport_factory"] = partial(
-                LimitedTransport, alias=hostname, configured=resolved.get_changed_algorithms()
+                LimitedTransport,
+                alias=hostname,
+                configured=resolved.get_changed_algorithms(),
+                known_key_type=key_type,
             )
             if command := resolved.build_proxy_command():
                 self._route = ssh_config_file, hostname, resolved["user"], port
@@ -197,8 +209,8 @@ class OpenSshClient(_LimitedClient):
             name,
             config,
             resolved["forwardagent"] == "yes",
-            _get_host_key_policy(checking),
-            _list_known_hosts_files(resolved),
+            policy,
+            files,
             int(resolved["serveraliveinterval"]),
             agent,
         )
@@ -277,6 +289,12 @@ class OpenSshClient(_LimitedClient):
                 f"{arguments[0]}: {error}; this SSH private key cannot be used: use an Ed25519, "
                 "ECDSA or RSA key"
             ) from None
+
+
+def _get_known_hosts_name(resolved: ResolvedSshConfig) -> str:
+    if resolved["hostkeyalias"] or resolved["port"] == "22":
+        return resolved["hostkeyalias"] or resolved["hostname"]
+    return f"[{resolved['hostname']}]:{resolved['port']}"
 
 
 def _list_known_hosts_files(resolved: ResolvedSshConfig) -> tuple[str, ...]:

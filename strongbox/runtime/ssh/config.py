@@ -91,6 +91,10 @@ class ResolvedSshConfig:
         for line in os.fsdecode(process.stdout).splitlines():
             key, _, value = line.partition(" ")
             self._options[key].append(value)
+        self._connection_hash = ""
+        if b"%C" in process.stdout:  # it depends on the version of ssh, which expands it here
+            words = ["-o", "ControlPath=%C", "-F", file, *options, "--", hostname]
+            self._connection_hash = _run_ssh_g("ssh", words).get("controlpath", "")
 
     def __getitem__(self, key: str) -> str:
         """Return the first value of the option `key`, or an empty string if it is not set."""
@@ -112,20 +116,39 @@ class ResolvedSshConfig:
         """
         values = self._options.get(key, [])
         if key.endswith("knownhostsfile"):  # all in one line
-            values = " ".join(values).split()
+            values = _split_paths(" ".join(values))
         expanded = (os.path.expandvars(self._expand_tokens(item)) for item in values)
         return [str(Path(path).expanduser()) for path in expanded]
 
+    def expand_argument(self, text: str, more_tokens: Mapping[str, str]) -> str:
+        """Replace the tokens and ``${VARIABLES}`` in an argument of a command.
+
+        :raises ValueError: if one is unknown.
+        """
+        tokens = {**self._get_tokens(), **more_tokens}
+
+        def expand(match: re.Match[str]) -> str:
+            value = tokens.get(match[1]) if match[1] else os.environ.get(match[2])
+            if value is None:
+                raise ValueError(f"{match[0]} has no value")
+            return value
+
+        return re.sub(r"%(.)|\$\{([^}]*)\}", expand, text)
+
     def _expand_tokens(self, text: str) -> str:
         """Replace OpenSSH's tokens such as ``%h`` in `text`, which ``ssh -G`` leaves unexpanded."""
+        tokens = self._get_tokens()
+        return re.sub("%(.)", lambda token: tokens.get(token[1], token[0]), text)
+
+    def _get_tokens(self) -> dict[str, str]:
         local_name = socket.gethostname()
-        tokens = {
+        return {
             "%": "%", "h": self["hostname"], "n": self._hostname, "p": self["port"],
             "r": self["user"], "d": str(Path.home()), "u": getuser(), "i": str(os.getuid()),
             "l": local_name, "L": local_name.partition(".")[0],
-            "k": self["hostkeyalias"] or self._hostname,
+            "k": self["hostkeyalias"] or self._hostname, "j": self["proxyjump"],
+            "C": self._connection_hash,
         }  # fmt: skip
-        return re.sub("%(.)", lambda token: tokens.get(token[1], token[0]), text)
 
     def build_proxy_command(self) -> str:
         """Return the proxy command that reaches the host, or an empty string for a direct
@@ -166,6 +189,20 @@ class ResolvedSshConfig:
                 f"the jump host {name} is configured as its own jump host: put `ProxyJump none` "
                 f"under `Host {name}` in the SSH configuration"
             )
+
+
+def _split_paths(line: str) -> list[str]:
+    """Split a list of files at its blanks, except within the name of a file that exists.
+
+    ``ssh -G`` leaves out the quotes around such a name.
+    """
+    words, paths = line.split(), []
+    while words:
+        counts = range(len(words), 1, -1)
+        count = next((it for it in counts if os.access(" ".join(words[:it]), os.F_OK)), 1)
+        paths.append(" ".join(words[:count]))
+        del words[:count]
+    return paths
 
 
 @dataclass(frozen=True)

@@ -123,6 +123,11 @@ class KnownHosts(HostKeys):
         matchers = {name: _HostKeyMatcher(accepted, revoked) for name, accepted in by_type.items()}
         return _MatchersByKeyType(matchers) if matchers else None
 
+    def with_lines(self, text: str, source: str, hostname: str) -> KnownHosts:
+        """Return these keys, and those that the lines in *text* have for a host."""
+        added = [line for line in _parse_entries(text, source) if line.matches_host(hostname)]
+        return KnownHosts([*self._lines, *added], [*self.files, source])
+
     def find_revocation(self, key: PKey) -> str:
         """Return the file and line that revoke a key for any host, or an empty string."""
         return next((it.where for it in self._lines if it.marker == _REVOKED and it.key == key), "")

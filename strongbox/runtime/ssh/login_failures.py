@@ -16,6 +16,7 @@ _FIXES = {
     r"No host key for|Host key verification failed": (
         "get the SSH host key with ssh-keyscan, verify it, and add it to known_hosts"
     ),
+    r"KnownHostsCommand|RevokedHostKeys": "make `ssh` accept the host's key on this machine",
     r"known_hosts|@cert-authority": "correct known_hosts on this machine",
     r"Authentication (error|methods|failures)|Permission denied \(|private key|key file": (
         "check ssh_user, ssh_key and your ssh-agent, and that the host authorizes your key"

@@ -54,12 +54,21 @@ class LimitedTransport(_Transport):  # type: ignore[misc]
 
     :param alias: the server's name in the SSH configuration.
     :param configured: the values of the algorithm options that are set for the server.
+    :param known_key_type: the type of host key to ask for, unless paramiko has a key itself.
     :ivar enabled: the algorithms in use, by option.
     """
 
-    def __init__(self, sock: Any, *, alias: str, configured: dict[str, str], **more: Any) -> None:
+    def __init__(
+        self,
+        sock: Any,
+        *,
+        alias: str,
+        configured: dict[str, str],
+        known_key_type: str = "",
+        **more: Any,
+    ) -> None:
         super().__init__(sock, **more)
-        self.alias = alias
+        self.alias, self._known_key_type = alias, known_key_type
         self._supported: dict[str, list[str]] = {}
         self.enabled: dict[str, list[str]] = {}
         for option, kind in _PARAMIKO_LISTS.items():
@@ -94,7 +103,7 @@ class LimitedTransport(_Transport):  # type: ignore[misc]
 
         For RSA, paramiko 5 puts a signature algorithm there.
         """
-        return _get_key_type(self._preferred_keys[0])
+        return _get_key_type(self._known_key_type or self._preferred_keys[0])
 
     @property
     def preferred_keys(self) -> tuple[str, ...]:
