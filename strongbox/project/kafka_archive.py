@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 import ssl
 import sys
@@ -113,11 +114,25 @@ def _advise_root_certificates(platform: str) -> str:
         if platform == "darwin"
         else "install the package ca-certificates"
     )
-    return f"{install}; for a company's proxy or mirror, set SSL_CERT_FILE to its CA certificate"
+    file = os.environ.get("SSL_CERT_FILE")
+    trust = (
+        f"add its CA certificate in PEM to {file}, which SSL_CERT_FILE names"
+        if file
+        else "set SSL_CERT_FILE to its CA certificate"
+    )
+    return f"{install}; for a company's proxy or mirror, {trust}"
 
 
 def _open(location: str) -> BinaryIO:
-    return urlopen(location, timeout=_TIMEOUT_S) if "://" in location else Path(location).open("rb")
+    if "://" not in location:
+        return Path(location).open("rb")
+    # Verify as curl does on the hosts. Python 3.13 would reject many companies' CAs for their form,
+    # and older versions a trusted CA that is not a root.
+    context = ssl.create_default_context()
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    response: BinaryIO = urlopen(location, timeout=_TIMEOUT_S, context=context)
+    return response
 
 
 def _copy(source: BinaryIO, write: Callable[[bytes], object]) -> str:
