@@ -26,7 +26,7 @@ from strongbox.roles.tls.pki.certificate_profiles import (
     make_certificate_builder,
 )
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority
-from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
+from strongbox.roles.tls.pki.external_ca import REISSUE_ROOT, Chain, ExternalCaError
 from strongbox.roles.tls.pki.name_constraints import (
     ALL_ADDRESSES,
     ANY_DOMAIN,
@@ -331,7 +331,8 @@ def _list_ca_problems(ca: x509.Certificate, now: datetime.datetime) -> Iterator[
         yield f"is not valid before {ca.not_valid_before_utc:%Y-%m-%d %H:%M} UTC: import it then"
     basic, usage = find_extension(ca, x509.BasicConstraints), find_extension(ca, x509.KeyUsage)
     if not (basic and basic.ca) or (usage and not usage.key_cert_sign):
-        yield "lacks CA:TRUE or keyCertSign: have it signed with a profile for subordinate CAs"
+        fix = REISSUE_ROOT if _is_root(ca) else "have it signed with a profile for subordinate CAs"
+        yield f"lacks CA:TRUE or keyCertSign: {fix}"
     if (usages := find_extension(ca, x509.ExtendedKeyUsage)) and SERVER_AUTH not in usages:
         yield "lacks the extended key usage serverAuth: ask for a CA that may issue for TLS servers"
     key = ca.public_key()

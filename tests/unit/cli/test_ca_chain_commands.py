@@ -187,6 +187,9 @@ _MISTAKES = {
     "expired on": lambda request: _sign(request, days=-1, age=2),
     "is not valid before": lambda request: _sign(request, age=-1),
     "lacks CA:TRUE": lambda request: _sign(request, x509.BasicConstraints(False, None)),
+    "keyCertSign: have it reissued": lambda request: CompanyCa(
+        "CN=Old root", None, x509.BasicConstraints(False, None)
+    ).sign(request),
     "or keyCertSign": lambda request: _sign(request, profiles.build_key_usage("ec-p256")),
     "CN=Other lacks the extended": _below(x509.ExtendedKeyUsage([profiles.CLIENT_AUTH])),
     "has path length 0, but needs 1": _below(x509.BasicConstraints(True, 0)),

@@ -45,6 +45,10 @@ from strongbox.roles.tls.pki.keystores import StoreError
 
 FOLDER = "external"
 ROOTS = "trusted.pem"
+REISSUE_ROOT = (
+    "have it reissued with the same key, subject and serial number, and with "
+    "basicConstraints=critical,CA:TRUE and keyUsage=critical,keyCertSign,cRLSign"
+)
 SERVER_PROFILE = "have the CA revoke it, and sign with a TLS server profile"
 
 
@@ -337,12 +341,13 @@ def read_external_roots(authorities: Path, now: datetime.datetime) -> Chain:
     for root in certificates:
         # A root's self-signature protects nothing and is not checked, so an old SHA-1 root is
         # accepted.
-        if root.subject != root.issuer or not _is_ca_certificate(root):
+        if root.subject != root.issuer:
             raise ExternalCaError(
                 f"{path}: {root.subject.rfc4514_string()} is not a root CA: only roots belong "
                 "there, as not every client accepts other trust anchors; put intermediate CAs "
                 "into each host's .crt"
             )
+        _refuse_root_without_ca_flag(root, path)
     return tuple(root for root in certificates if now <= root.not_valid_after_utc)
 
 
@@ -360,12 +365,23 @@ def read_external_client_cas(file: str) -> Chain:
             "certificates there"
         ) from None
     for ca in certificates:
+        _refuse_root_without_ca_flag(ca, path)
         if not _is_ca_certificate(ca):
             raise ExternalCaError(
                 f"{path}: {ca.subject.rfc4514_string()} is not a CA: list only the CAs that "
                 "sign your applications' certificates"
             )
     return certificates
+
+
+def _refuse_root_without_ca_flag(certificate: x509.Certificate, path: Path) -> None:
+    """Refuse a root as ``openssl x509 -req -signkey`` and ``keytool -genkeypair`` make it."""
+    if certificate.subject == certificate.issuer and not _is_ca_certificate(certificate):
+        raise ExternalCaError(
+            f"{path}: {certificate.subject.rfc4514_string()} is self-signed, but lacks the basic "
+            f"constraint CA:TRUE, so not every client takes it for a CA: if it is your root, "
+            f"{REISSUE_ROOT}"
+        )
 
 
 def _is_ca_certificate(certificate: x509.Certificate) -> bool:
