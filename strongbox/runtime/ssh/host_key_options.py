@@ -13,6 +13,7 @@ from typing import Any
 from paramiko import BadHostKeyException, MissingHostKeyPolicy, PKey, SSHException
 
 from strongbox.operator_io._child_process import OutputLimitError, run_until_exit
+from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.runtime.ssh.config import ResolvedSshConfig
 from strongbox.runtime.ssh.known_hosts import KnownHosts, load_known_hosts
@@ -127,18 +128,17 @@ def _is_revoked(key: PKey, file: str) -> bool:
     """
     encoded = key.get_base64()
     try:
-        with Path(file).open("rb") as content:
-            if content.read(len(_KRL_MAGIC)) != _KRL_MAGIC:
-                content.seek(0)
-                keys = (line for line in content if not line.lstrip().startswith(b"#"))
-                return any(encoded.encode() in line.split() for line in keys)
+        content = read_file(Path(file))
+        if not content.startswith(_KRL_MAGIC):
+            keys = (line for line in content.splitlines() if not line.lstrip().startswith(b"#"))
+            return any(encoded.encode() in line.split() for line in keys)
         done = run_until_exit(
             ["ssh-keygen", "-Q", "-f", file, "/dev/stdin"],
             stdin=f"{key.get_name()} {encoded}\n".encode(),
             timeout=_TIMEOUT_S,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        reason = str(error)
+        reason = getattr(error, "strerror", None) or str(error)
     else:
         if not done.returncode or b"REVOKED" in done.stdout:
             return bool(done.returncode)
