@@ -71,7 +71,7 @@ BEFORE_SALT = r"with[._]salt[._]"
 SALT = r"""[^\s=,"'\\]+"""
 
 # The start of an SQL literal, also within a quoted text: 'a', "a", N'a', E'a', $$a$$ or 0x61.
-_SQL_LITERAL = r"""(?:[ne]?\\?['"`]|\$\w{0,30}\$|0x)"""
+_SQL_LITERAL = r"""(?:(?:[ne]|u&|_\w{1,9})?\\?['"`]|\$\w{0,30}\$|0x)"""
 # Blanks, also as JSON escapes them, or a comment.
 _GAP = r"(?:\s|\\[nrt]|/\*[^*]{0,60}\*/){1,80}"
 _SQL_NAME = r"""(?:'[^'\n]{0,100}'|"[^"\n]{0,100}"|`[^`\n]{0,100}`|[\w.$#%-]{1,100})"""

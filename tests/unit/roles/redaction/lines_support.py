@@ -26,6 +26,8 @@ SQL = [
     "CREATE ROLE app WITH LOGIN PASSWORD '«kettle»' VALID UNTIL 'infinity'",
     "alter role app encrypted password '«SCRAM-SHA-256$4096:a2V0»'",
     "ALTER ROLE app PASSWORD E'«kettle»'",
+    "ALTER ROLE app PASSWORD U&'«kettle»'",
+    "alter user 'a' identified by _utf8mb4'«kettle»'",
     "ALTER ROLE app PASSWORD'«kettle»'",
     "ALTER ROLE app PASSWORD $pw$«kettle»$pw$",
     "CREATE USER MAPPING FOR a SERVER b OPTIONS (user 'a', password '«kettle»')",
