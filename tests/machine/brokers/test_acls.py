@@ -252,6 +252,37 @@ def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
     assert not access(broker, "change", declared_access(delete_topics="viewed"))["changes"]
 
 
+def test_network_in_an_acl_is_enforced_or_refused_before_any_change(
+    broker: Running, tmp_path: Path
+) -> None:
+    names = ("net-allowed", "net-denied", "net-elsewhere", "net-any", "net-single")
+    topics = {name: {"replicas": 2, "min.insync.replicas": 1} for name in names}
+    may = [
+        "Describe topic net-allowed from 127.0.0.0/8",
+        "Describe topic net-denied",
+        "Describe topic net-elsewhere from 192.0.2.0/24",
+        "Describe topic net-elsewhere from 2001:db8::/32",
+        "Describe topic net-elsewhere from ::/0",
+        "Describe topic net-any from 0.0.0.0/0",
+        "Describe topic net-single from 127.0.0.1/32",
+    ]
+    acls = {"routed": {"may": may, "may_not": "All topic net-denied from 127.0.0.0/24"}}
+    declared = declared_access(topics=topics, acls=acls)
+    refused = access(broker, "compare", declared)["refused"]
+    if broker.node.release.zookeeper:
+        assert "the network 0.0.0.0/0 needs metadata.version 4.4" in refused[0]
+        return
+    assert not refused
+    assert not access(broker, "change", declared)["changes"]
+    bundle = broker.bundle(tmp_path, "routed", "CLIENT")
+    config = read_properties(bundle / "librdkafka.properties") | {"broker.address.family": "v4"}
+    client = AdminClient(config)
+    visible = {"net-allowed", "net-any", "net-single"}
+    until(lambda: {*client.list_topics(timeout=HANGS_S).topics} == visible, "the ACLs' effect")
+    removed = DesiredAccess(lifted=declared.acls, delete=frozenset(names))
+    assert not access(broker, "change", removed)["changes"]
+
+
 def test_revoked_principal_is_denied_on_its_open_connection(
     broker: Running, tmp_path: Path
 ) -> None:

@@ -43,6 +43,7 @@ from strongbox.roles.access.acl_format import (
     format_acls,
     format_quota_entity,
 )
+from strongbox.roles.access.acl_networks import find_unsupported_networks
 from strongbox.roles.access.admin_requests import (
     ChangeRequest,
     RefusedChange,
@@ -378,6 +379,7 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
     state = query_any_server(connection, partial(fetch_access_state, [*wanted.topics]))
     changes = plan_access_changes(state, wanted)
     refused = find_partition_decreases(state, wanted)
+    refused += find_unsupported_networks(connection, changes.acls)
     if not refused and (changes.topics or changes.partitions or changes.settings or changes.quotas):
         refused = non_retriable_error_messages(
             send_changes(connection, state, changes, dry=True)[0]
