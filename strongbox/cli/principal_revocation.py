@@ -307,9 +307,11 @@ def resolve_skipped_hosts(
     if skipped:
         if is_lift:  # no deploy lifts a revocation
             advice = "run this again without skipping when all hosts are back"
+        elif skipped.isdisjoint(cluster.connect_workers):
+            advice = format_return_step(skipped)
         else:
             advice = (
-                "a host that starts by itself may accept the revoked credentials, so "
+                "a Connect worker that starts by itself may accept a revoked operator, so "
                 f"{format_return_step(skipped)}"
             )
         names = ", ".join(sorted(skipped))

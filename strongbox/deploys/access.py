@@ -18,6 +18,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
 from strongbox.roles.access.operations import _plan_access_of_new_cluster
 from strongbox.roles.kafka import deploy as kafka
+from strongbox.roles.tls.restore_gate import open_restore_gate
 from strongbox.runtime.deploy_startup import _has_broker_unit, begin_deploy
 from strongbox.services.broker_confirmation import Confirmation, require_confirmations
 from strongbox.wiring import get_host_context
@@ -26,6 +27,7 @@ from strongbox.wiring.access import (
     desired_access_state,
     load_cluster_revocations,
 )
+from strongbox.wiring.client_certificates import build_revocation_scope
 
 NEEDS = DeployNeeds(kafka=True)
 
@@ -42,7 +44,8 @@ def access() -> None:
     deferred: list[Confirmation] = []
     restore_revocation_list_and_acls(revoked, connections, in_kafka=False, deferred=deferred)
     apply_declared_access(desired, connections, deferred, cluster.any_host.access.acls)
-    broker = get_host_context(cluster, host.name).broker if host.name in cluster.brokers else None
+    context = get_host_context(cluster, host.name)
+    broker = context.broker if host.name in cluster.brokers else None
     sizes = (
         topic.settings.get("max.message.bytes") for topic in cluster.access_settings.topics.values()
     )
@@ -50,6 +53,7 @@ def access() -> None:
     if broker and broker.record_limit in map(int, filter(None, sizes)):
         kafka.advise_on_pending_record_limit(broker)
     require_confirmations(deferred)
+    open_restore_gate("access", build_revocation_scope(cluster), context.certificates)
 
 
 def _is_not_installed(cluster: Cluster) -> bool:

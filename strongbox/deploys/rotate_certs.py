@@ -20,6 +20,7 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
+from strongbox.roles.access.deploy import store_revoked_certificates
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.controller import deploy as controller
@@ -51,6 +52,11 @@ from strongbox.runtime._membership_steps import (
 )
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring.access import (
+    build_broker_connections,
+    can_store_revocations,
+    has_absent_broker,
+)
 from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.host_context import build_rotation_hosts
 from strongbox.wiring.prechecks.stale_folder import record_commit_of_renewal
@@ -73,6 +79,9 @@ def rotate_certs() -> None:
 
     # 2. Deliver revocations and CRLs.
     revocations = sync_revoked_certificates(build_revocation_scope(cluster), context.certificates)
+    if revocations.crls and has_absent_broker(cluster) and can_store_revocations(cluster):
+        connections = build_broker_connections(cluster)
+        store_revoked_certificates(revocations, connections, has_absent_broker=True)
 
     # 3. In a routine renewal, leave out the hosts that would stop it for all.
     if is_routine_renewal:

@@ -20,6 +20,7 @@ from strongbox.roles.access.deploy import (
     grant_service_acls,
     require_complete_revocation_list,
     restore_revocation_list_and_acls,
+    store_revoked_certificates,
 )
 from strongbox.roles.common.deploy import (
     create_host_folders,
@@ -36,6 +37,7 @@ from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.redaction import deploy as redaction
 from strongbox.roles.tls.deploy import clean_up_stores_and_check_csrs, deploy_key_and_trust_stores
+from strongbox.roles.tls.restore_gate import open_restore_gate
 from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.roles.tls.revocation_sync import remove_undeclared_crls, sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
@@ -55,7 +57,9 @@ from strongbox.services.broker_confirmation import Confirmation, require_confirm
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.access import (
     build_broker_connections,
+    can_store_revocations,
     connect_worker_acls,
+    has_absent_broker,
     has_scram_users,
     load_cluster_revocations,
 )
@@ -98,11 +102,15 @@ def site(cluster: Cluster | None = None) -> None:
     _start_and_restart_quorums(context)
     _start_and_restart_brokers(cluster, context)
     _apply_passwords_and_revoked_principals(cluster, context, confirmations)
+    if can_store_revocations(cluster):
+        connections = build_broker_connections(cluster)
+        store_revoked_certificates(revocation_plan, connections, has_absent_broker(cluster))
     _start_and_restart_workers(cluster, context, confirmations)
 
     # 6. Clean up.
     _remove_what_is_no_longer_declared(context, revocation_plan)
     require_confirmations(confirmations)
+    open_restore_gate("site", revocation_plan.scope, context.certificates)
 
 
 def _run_checks_before_any_change(cluster: Cluster, context: HostContext) -> None:

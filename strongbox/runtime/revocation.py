@@ -23,6 +23,9 @@ from strongbox.engine.run_session import LOCK
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
+from strongbox.roles.access.operations import make_access_change_call, query_access_listing
+from strongbox.roles.access.plan import DesiredAccess
+from strongbox.roles.access.stored_revocations import encode_revocations
 from strongbox.roles.controller.facts import make_quorum_probe
 from strongbox.roles.kafka.shell_commands import make_members_probe
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
@@ -59,6 +62,7 @@ from strongbox.services.broker_confirmation import is_new_host_error
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring._membership import Membership, classify_hosts
 from strongbox.wiring._membership_evidence import build_evidence
+from strongbox.wiring.access import build_broker_connections, can_store_revocations
 from strongbox.wiring.client_certificates import build_revocation_scope, format_worker_subject
 from strongbox.wiring.former_hosts import find_departures, locate_cluster_anchor, record_revocation
 
@@ -261,7 +265,8 @@ def deliver_revocations(
     replies: Mapping[str, object],
     skipped: Collection[str],
 ) -> list[str]:
-    """Add the entries to the folder and the hosts; return a line for each that has not confirmed.
+    """Add the entries to the folder, the hosts and Kafka's metadata. Return a line for each host
+    that has not confirmed.
 
     :param replies: the first reply or error of each host. Only those in *seen* are asked again.
     """
@@ -283,7 +288,40 @@ def deliver_revocations(
         elif isinstance(result, NoResponseError) and not is_new_host_error(_READ[0], result):
             advice = advise_making_reachable(result)
             failures.append(f"{name}: {result}{advice}. If it is down, add --skip-hosts {name}")
+    # Only a server that lacks the entries depends on the metadata.
+    lacking = {*plan.scope.sources}.difference(
+        name for name, result in results.items() if isinstance(result, HostRevocations)
+    )
+    problem = _store_in_metadata(hosts, plan, sorted(seen, key=skipped.__contains__))
+    if problem and not lacking.isdisjoint(skipped):
+        failures.append(
+            f"{abbreviate(sorted(lacking.intersection(skipped)))} may accept them after a start, "
+            f"as Kafka has not stored the revocation ({problem}): bring up the other brokers and "
+            "the controllers or ZooKeeper"
+        )
     return failures
+
+
+def _store_in_metadata(hosts: HostConnections, plan: RevocationPlan, names: Sequence[str]) -> str:
+    """Store the entries through the first of these hosts that can. Return why none could, or ""."""
+    if not can_store_revocations(hosts.cluster):
+        return ""  # the command warns that the takeover's ports check no revocations
+    connections = build_broker_connections(hosts.cluster)
+    required = encode_revocations(plan.entries)
+
+    def store(host: Any) -> None:
+        connection = connections[host.name]
+        # Unlike a change, a listing fails at once if the brokers are down.
+        if missing := required - query_access_listing(host, connection).stored_revocations:
+            make_access_change_call(connection, DesiredAccess(acls=missing)).run_on(host)
+
+    brokers = [name for name in names if name in connections]
+    try:
+        hosts.query_first_available(brokers[:_MAX_HOSTS_TRIED], store)
+    except NoResponseError as error:
+        cause = str(error).partition("\n")[0].partition("; run deploys/access.py")[0]
+        return cause or "no broker's host answers"
+    return ""
 
 
 def list_applications(cluster: Cluster, now: datetime.datetime) -> set[str]:

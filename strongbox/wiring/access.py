@@ -56,6 +56,19 @@ def prefetch_revocation_state(cluster: Cluster) -> None:
         fact_cache.add_to_next_prefetch(*(fact_cache.make_call_query(call) for call in calls))
 
 
+def can_store_revocations(cluster: Cluster) -> bool:
+    """Return False while a takeover's former brokers may lack an authorizer."""
+    return bool(cluster.kafka and not cluster.kafka.plaintext_listener_ports)
+
+
+def has_absent_broker(cluster: Cluster) -> bool:
+    """Return whether this run leaves out a broker's host."""
+    return any(
+        name in cluster.excluded_down_hosts or not is_host_in_limit(name)
+        for name in cluster.brokers
+    )
+
+
 def has_scram_users(cluster: Cluster) -> bool:
     """Return whether the current host's broker lists a SCRAM user. Call on a broker.
 

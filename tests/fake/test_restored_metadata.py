@@ -23,6 +23,7 @@ def _record(inventory, **logs):
             data["fake_responses"] = {
                 "metadata_logs.probe_metadata_log": answer(log),
                 "metadata_logs.delete_metadata_log": answer(None),
+                "revocation_file.begin_restore": answer(None),
                 "path_probes.probe_paths": answer(ABSENT),
                 "text_file_probes.probe_properties_file": answer({}),
                 "dpkg-query": [END],
@@ -48,6 +49,12 @@ def _list_deleted(output):
 def test_oldest_zookeeper_server_is_emptied(inventory, pyinfra):
     _record(inventory, zk2=ObservedLog((1, 4)), zk3=ObservedLog((1, 9)))
     assert _list_deleted(ended(pyinfra(inventory, *RESTORE, "-y"), 0)) == [("zk2", "zookeeper")]
+
+
+def test_brokers_deny_applications_from_then_on(inventory, pyinfra):
+    _record(inventory)
+    output = ended(pyinfra(inventory, *RESTORE, "--dry"), 0)
+    assert "restore [@fake/kafka1 @fake/kafka2 @fake/kafka3]\n  admit only super users" in output
 
 
 @pytest.fixture

@@ -225,7 +225,7 @@ def test_revoke_takes_skipped_hosts_from_the_inventory_and_refuses_wrong_ones(
         ended(pyinfra(inventory, "billing", "--skip-hosts", names, before=REVOKE), 1, message)
     assert not listed(folder)
     result = pyinfra(inventory, "billing", before=REVOKE)
-    ended(result, 0, "not confirmed: @fake/kafka3", "may accept the revoked credentials")
+    ended(result, 0, "not confirmed: @fake/kafka3", "is back: ")
     ended(result, 0, "when @fake/kafka3 is back: strongbox run unlock")
 
 

@@ -61,12 +61,14 @@ def _use(serial="a1", age=10, connections=1, idle_s=0):
 
 @pytest.fixture
 def revoke(recorded, pyinfra):
-    def run(*words, age=10, entries=(_ENTRY,), before=(), **state):
+    def run(*words, age=10, entries=(_ENTRY,), before=(), listing=None, change=None, **state):
         for _, data in recorded.inventory.groups["brokers"]:
             data["fake_responses"] = {
                 ".read_host_revocations": answer(HostRevocations(before))[:1]
                 + answer([_use(age=age)]),
                 ".extend_host_revocations": answer(HostRevocations(entries, **state)),
+                ".list_access": listing or answer({}),
+                ".apply_access": change or answer(None),
             }
         return pyinfra(recorded.inventory, *words, before=("-m", "strongbox", "revoke", "-i"))
 
@@ -192,6 +194,16 @@ def test_revocation_is_recorded_but_fails_until_every_server_confirms(recorded, 
     recorded.inventory.move("kafka1", ssh_hostname="127.0.0.1", ssh_port=1)
     ended(revoke(*words), 1, "--skip-hosts kafka1")
     ended(revoke(*words, "--skip-hosts", "kafka1"), 0, "revoked: certificate a1", "stays valid")
+
+
+@pytest.mark.parametrize("call", ["listing", "change"])
+def test_revocation_needs_kafka_only_for_a_skipped_server(recorded, revoke, call):
+    words = ("orders", "--serial", "a1")
+    down = {call: {"success": False, "stderr": "no broker answers"}}
+    ended(revoke(*words, **down), 0, "revoked: certificate a1")
+    recorded.inventory.move("kafka1", ssh_hostname="127.0.0.1", ssh_port=1)
+    result = revoke(*words, "--skip-hosts", "kafka1", **down)
+    ended(result, 1, "kafka1 may accept them after a start, as Kafka has not stored")
 
 
 def test_status_does_not_blame_the_quorum_if_no_host_answers(recorded, pyinfra):

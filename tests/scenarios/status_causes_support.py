@@ -5,6 +5,7 @@ A function that yields keeps its fault up until the repair is over, and then che
 
 import datetime
 import signal
+from contextlib import suppress
 
 from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
@@ -157,13 +158,21 @@ def revoke_without_a_host(cluster):
     cluster.strongbox("revoke", "demo", "--superseded", "--skip-hosts", "kafka3")
     power_on(cluster)
 
+    def serves():
+        """The revoked key has the broker's first connection."""
+        with suppress(OSError):
+            assert not revocation.can_connect(cluster, "kafka3", _CLIENT_PORT, keystore)
+            return revocation.can_connect(cluster, "kafka3", _CLIENT_PORT, renewed)
+
     def is_in_sync():
         return all(3 in isr for isr in support.in_sync_replicas(cluster, "ledger"))
 
+    renewed = cluster.lab.clients / "demo/keystore.pem"
+    until(serves, "the broker's start")
     until(is_in_sync, "the broker's return", 2)
-    held = revocation.hold(cluster, "kafka3", _CLIENT_PORT, keystore)
+    assert not revocation.can_connect(cluster, "kafka3", _CLIENT_PORT, keystore)
     yield
-    assert held.close_and_list_served() == set()
+    assert not revocation.can_connect(cluster, "kafka3", _CLIENT_PORT, keystore)
 
 
 def _locate_revocations(cluster):

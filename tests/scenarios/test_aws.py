@@ -23,6 +23,7 @@ from tests.scenarios.aws_support import (
     tag_volume,
     volumes_under,
 )
+from tests.scenarios.scenario_support import LEDGER
 from tests.support.aws.simulated.ec2 import tags_of
 from tests.support.verification.verify_runs import answers
 
@@ -112,7 +113,9 @@ def test_unencrypted_volume_and_its_snapshots_are_deleted(cluster, aws):
 
 
 def test_restore_the_volumes_from_snapshots(cluster, aws):
-    """They are taken while Kafka runs. A file that is written afterwards is gone."""
+    """They are taken while Kafka runs. A file that is written afterwards is gone, and
+    applications are denied until `site` and `access` have finished.
+    """
     ec2, lost, later = aws.admin("ec2"), cluster.state["volumes"], f"{MOUNTS['data1']}/later"
     cluster.ssh(HOST, "sync")
     snapshots = {name: ec2.create_snapshot(VolumeId=lost[name]) for name in sorted(lost)}
@@ -134,7 +137,10 @@ def test_restore_the_volumes_from_snapshots(cluster, aws):
     declare_volumes(cluster, _SIZES, restored, main="ext4")
     cluster.deploy("ebs")
     cluster.deploy("unlock", volumes_snapshot_confirm="lab")
-    cluster.deploy("site")
+    assert "admit the applications" in cluster.deploy("site")
+    assert LEDGER not in cluster.kcat("-L"), "the application sees no topic"
+    cluster.deploy("access")
+    assert LEDGER in cluster.kcat("-L")
     cluster.deploy("ebs")
     volumes = list_resources(aws, "Volume")
     assert {tags_of(volumes[it])["strongbox:node"] for it in restored.values()} == {"kafka-1"}

@@ -263,7 +263,9 @@ def test_an_old_clone_restores_the_revocations_that_a_host_lacks(cluster):
     entries = sorted(listed.read_text().splitlines())
     listed.unlink()
     cluster.ssh("kafka1", f"rm {revocation_file.FILE}")
+    leaked = revocation.locate_leak(cluster, "demo") / "keystore.pem"
     assert ("revocation.missed", ["kafka1"]) in [it[:2] for it in revocation.list_findings(cluster)]
+    assert not revocation.can_connect(cluster, "kafka1", 9094, leaked)
     drift = cluster.drift()
     assert drift.returncode == 2 and "revoked certificates" in drift.stdout
     repair(cluster, "lost list of revocations")
@@ -281,8 +283,7 @@ def test_status_is_unknown_without_the_hosts_ssh_keys(cluster):
     assert "KRaft: unknown" in result.stdout and "add it to known_hosts" in result.stdout
 
 
-@takes_long
-def test_follow_the_status_when_a_host_was_off_during_a_revocation(cluster, tmp_path):
+def test_host_that_was_off_during_a_revocation_refuses_the_client(cluster, tmp_path):
     """It rejoins without a deploy, with its listeners, certificates and earlier revocations."""
     support.assert_connector_continues(cluster)
     serials, before = support.served_serials(cluster), cluster.pids()
@@ -292,7 +293,7 @@ def test_follow_the_status_when_a_host_was_off_during_a_revocation(cluster, tmp_
     with contextmanager(revoke_without_a_host)(cluster):
         assert support.served_serials(cluster) == serials
         assert not revocation.can_connect(cluster, "kafka3", 9094, earlier)
-        repair(cluster, "host that returns after a revocation")
+        repair(cluster, "lost list of revocations")
     assert restarted_since(cluster, before) == {"kafka3"}
     revocation.assert_check_names_revocation(cluster, leaked)
     support.assert_connector_continues(cluster)

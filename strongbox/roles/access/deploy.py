@@ -23,6 +23,8 @@ from strongbox.roles.access.revocation_sync import (
     sync_revocations,
 )
 from strongbox.roles.access.settings import PrincipalAcls
+from strongbox.roles.access.stored_revocations import store_revocations
+from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.services.broker_confirmation import (
     Confirmation,
     confirm_on_brokers_of_run,
@@ -119,6 +121,17 @@ def restore_revocation_list_and_acls(
         if not in_kafka and deferred is None:
             deferred = _get_confirmations_awaiting_acls()
         require_confirmations([partial(_confirm_revocations, of, connections)], deferred)
+
+
+def store_revoked_certificates(
+    plan: RevocationPlan, connections: BrokerConnections, has_absent_broker: bool
+) -> None:
+    """Store the revoked certificates in Kafka's metadata. Call on every host, once brokers serve.
+
+    :param has_absent_broker: a broker's host has not got the plan's CRLs from this run.
+    """
+    if host.name == _select_broker(connections):
+        store_revocations(connections[host.name], plan, has_absent_broker)
 
 
 def require_complete_revocation_list(of: RevocationContext, connections: BrokerConnections) -> None:

@@ -16,6 +16,8 @@ from strongbox.protocol.kafka_api import Acl, request_client_id
 
 PARTS = ("topics", "acls", "quotas")
 CLUSTER = "kafka-cluster"
+#: Begins the principal of an ACL that stores revoked certificates: see `stored_revocations`.
+REVOKED = "Revoked:"
 INTERNAL = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 # Topic properties that are set only during a partition reassignment.
 REASSIGNMENT_PROPERTIES = (
@@ -66,8 +68,7 @@ class DesiredAccess:
     :param delete: topics to delete, regardless of `complete`.
     :param untouched: the principals of brokers and super users. ACLs do not apply to them, and
         their undeclared quotas are left alone.
-    :param lifted: DENY ACLs to delete, to undo a revocation. Only `strongbox revoke --lift` sets
-        it.
+    :param lifted: DENY ACLs to delete, to undo a revocation or to remove a stored one.
     """
 
     topics: Mapping[str, Topic] = field(default_factory=dict)
@@ -154,12 +155,22 @@ def estimate_throttling_s(
 
 
 def undeclared_acls(found: ObservedAccess, wanted: DesiredAccess) -> set[Acl]:
-    """Return the ACLs in Kafka that are not declared, except those of brokers and super users."""
+    """Return the ACLs in Kafka that are not declared, except those of brokers and super users, and
+    those that store revoked certificates.
+    """
     return {
         item
         for item in found.acls - wanted.acls
         if item.principal.removeprefix("User:") not in wanted.untouched
+        and not is_stored_revocation(item)
     }
+
+
+def is_stored_revocation(acl: Acl) -> bool:
+    """Return whether an ACL stores revoked certificates, as in StoredRevocations.java."""
+    shape = (acl.kind, acl.pattern, acl.host, acl.operation, acl.allows)
+    is_denial = shape == ("TRANSACTIONAL_ID", "LITERAL", "*", "ALL", False)
+    return is_denial and acl.principal.startswith(REVOKED)
 
 
 def find_undeclared_topic_settings(

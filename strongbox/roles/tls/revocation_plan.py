@@ -16,6 +16,7 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.tls.host.revocation_file import (
     FILE,
+    RESTORE_DEPLOYS,
     UNITS,
     CrlSummary,
     HostRevocations,
@@ -88,12 +89,14 @@ class RevocationPlan:
     :param locked_out: the keys of the CRLs of revoked CAs. Without its CRL, a CA has no access.
     :param problems: a line for each refused input.
     :param stale: a line for each enforced CRL that is past its next update, or lacks its delta,
-        and for hosts that have revoked a host which the trust anchor has not.
+        for hosts that have revoked a host which the trust anchor has not, and for an unfinished
+        restore.
     :param ignored: a line for each CRL that no listener needs.
     :param anchored: the entries for hosts and connectors, which the clients' list must not get.
     :param removed: the subjects of the hosts and connectors that, according to a host, were removed
         and revoked, which the trust anchor does not know.
     :param unanchored: the line of ``stale`` that reports such entries.
+    :param on_hosts: the entries that any host has, whether or not they are copied.
     """
 
     scope: RevocationScope
@@ -109,6 +112,7 @@ class RevocationPlan:
     anchored: set[RevocationEntry] = field(default_factory=set)
     removed: set[str] = field(default_factory=set)
     unanchored: str = ""
+    on_hosts: set[str] = field(default_factory=set)
 
     def plan_host(
         self, name: str, seen: HostRevocations
@@ -172,6 +176,8 @@ def plan_revocations(
     for name in sorted(seen.keys() & scope.sources):
         _add_host_entries(plan, name, seen[name])
     _report_unanchored_entries(plan, seen)
+    _report_unfinished_restore(plan, seen)
+    plan.on_hosts = {line for listed in seen.values() for line in listed.entries}
     enforced = {
         broker: _list_credible_crls(seen[broker], now)
         for broker in sorted(seen.keys() & scope.brokers)
@@ -273,6 +279,17 @@ def _report_unanchored_entries(
             f"nobody revoked it, find out who added it, and remove it from {FILE} there"
         )
         plan.stale.append(plan.unanchored)
+
+
+def _report_unfinished_restore(plan: RevocationPlan, seen: Mapping[str, HostRevocations]) -> None:
+    names = sorted(name for name, listed in seen.items() if listed.restore_awaits)
+    awaited = {deploy for name in names for deploy in seen[name].restore_awaits}
+    commands = [f"deploys/{deploy}.py" for deploy in RESTORE_DEPLOYS if deploy in awaited]
+    if commands:
+        plan.stale.append(
+            f"the restore of {abbreviate(names)} is unfinished, so applications are denied: run "
+            f"{', then '.join(commands)}"
+        )
 
 
 def _add_host_entries(plan: RevocationPlan, name: str, observed: HostRevocations) -> None:

@@ -45,7 +45,7 @@ def get_revocation_plan(scope: RevocationScope, certificates: HostCertificates) 
 
     def make_plan() -> RevocationPlan:
         observed = {
-            member.name: _read(member)
+            member.name: get_host_revocations(member)
             for member in certificates.all_hosts()
             if member.name in scope.hosts
         }
@@ -65,7 +65,7 @@ def sync_revoked_certificates(
     :param configures_services: the run may install a broker or a listener, which must not start
         without its revocations. So a refused input stops it, while other runs only warn.
     """
-    own = _read(certificates) if host.name in scope.hosts else None
+    own = get_host_revocations(certificates) if host.name in scope.hosts else None
     plan = get_revocation_plan(scope, certificates)
     warnings = [*plan.stale, *plan.ignored]
     if not configures_services:
@@ -100,7 +100,7 @@ def sync_revoked_certificates(
 
 def remove_undeclared_crls(plan: RevocationPlan, certificates: HostCertificates) -> None:
     """Remove the current host's CRLs that are no longer declared, once their listeners are gone."""
-    _remove_crls(plan.list_undeclared_crls(_read(certificates)))
+    _remove_crls(plan.list_undeclared_crls(get_host_revocations(certificates)))
 
 
 def remove_crls_of_former_cas(plan: RevocationPlan, certificates: HostCertificates) -> None:
@@ -110,7 +110,7 @@ def remove_crls_of_former_cas(plan: RevocationPlan, certificates: HostCertificat
     if is_folder_outdated():  # the CA may be newer than the folder
         return
     listeners = {key.split()[0] for key in plan.crls}
-    undeclared = plan.list_undeclared_crls(_read(certificates))
+    undeclared = plan.list_undeclared_crls(get_host_revocations(certificates))
     _remove_crls([key for key in undeclared if key.split()[0] in listeners])
 
 
@@ -124,7 +124,7 @@ def _remove_crls(keys: list[str]) -> None:
         )
 
 
-def _read(certificates: HostCertificates) -> HostRevocations:
+def get_host_revocations(certificates: HostCertificates) -> HostRevocations:
     """Return a host's list. One that cannot be read counts as empty, and so gets all entries."""
     with suppress(PyinfraError):
         if inventory.get_host(certificates.name).connected and (
@@ -191,7 +191,7 @@ def require_enforced_revocations(plan: RevocationPlan, certificates: HostCertifi
             f"{member.name}: {line}"
             for member in certificates.all_hosts()
             if member.name in plan.scope.hosts
-            for line in describe_unenforced_revocations(_read(member))
+            for line in describe_unenforced_revocations(get_host_revocations(member))
         ]
         if plan.problems:
             lines += [*plan.problems, "The hosts keep their previous revocations."]

@@ -230,6 +230,7 @@ def test_old_headers_need_a_confirmation(cluster):
     assert {*cluster.everywhere("pgrep java || :").values()} == {""}
 
 
+@pytest.mark.no_ledger
 def test_newest_controller_leads_although_it_starts_last(cluster):
     """It waits until another controller has had time for several elections. Only as the leader
     can it have given the others its last batch; on busy hosts, another may lead afterwards.

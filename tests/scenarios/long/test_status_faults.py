@@ -8,7 +8,7 @@ from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.thorough import takes_long
 
 pytestmark = takes_long
-_IN_KRAFT = "host that returns after a revocation"  # that scenario repairs it
+_IN_KRAFT = "lost list of revocations"  # that scenario repairs it
 _NAMES = [name for name in FAULTS if FAULTS[name].cause and name != _IN_KRAFT]
 
 

@@ -75,7 +75,8 @@ def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
     refusal = failure_output(cluster.python("-m", "strongbox", *unlock))
     assert "header backup is not listed" in refusal
     cluster.strongbox(*unlock, *re.search(r"--volumes-header-confirm [\w./]+", refusal)[0].split())
-    cluster.strongbox("run", "site", "-y")
+    for deploy in ("site", "access"):
+        cluster.strongbox("run", deploy, "-y")
     cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
     _assert_chain_and_crl_work(cluster)
 

@@ -4,6 +4,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import org.apache.kafka.common.acl.AccessControlEntry;
 import org.apache.kafka.common.acl.AccessControlEntryFilter;
 import org.apache.kafka.common.acl.AclBinding;
@@ -19,7 +20,7 @@ import org.apache.kafka.server.authorizer.AuthorizableRequestContext;
 import org.apache.kafka.server.authorizer.Authorizer;
 
 /**
- * Finds the DENY ACLs of revoked principals, which only strongbox may delete.
+ * Finds the DENY ACLs of revoked principals and certificates, which only strongbox may delete.
  *
  * <p>A revocation is defined as in roles/access/plan.py and revocation_list.py.
  */
@@ -52,17 +53,29 @@ final class Revocations {
             AuthorizableRequestContext context,
             List<AclBindingFilter> filters) {
         // kafka-cli has the brokers' principal too, but another client ID.
-        if (context.principal().getName().endsWith("@cluster")
-                && String.valueOf(context.clientId()).startsWith("strongbox")) {
-            return List.of();
-        }
+        boolean isStrongbox =
+                context.principal().getName().endsWith("@cluster")
+                        && String.valueOf(context.clientId()).startsWith("strongbox");
+        Stream<AclBinding> certificates = StoredRevocations.listAcls(authorizer).stream();
+        // An earlier release takes these for undeclared ACLs.
+        Stream<AclBinding> guarded =
+                isStrongbox
+                        ? certificates.filter(Revocations::isListed)
+                        : Stream.concat(findRevokedPrincipals(authorizer), certificates);
+        return guarded.filter(acl -> filters.stream().anyMatch(filter -> filter.matches(acl)))
+                .toList();
+    }
+
+    private static boolean isListed(AclBinding acl) {
+        return RevokedCertificates.current().isListed(StoredRevocations.toLine(acl));
+    }
+
+    private static Stream<AclBinding> findRevokedPrincipals(Authorizer authorizer) {
         Set<AclBinding> denials = new HashSet<>();
         authorizer.acls(DENIALS).forEach(denials::add);
         return denials.stream()
                 .filter(acl -> RESOURCES.contains(acl.pattern()))
-                .filter(acl -> isRevoked(acl.entry(), denials))
-                .filter(acl -> filters.stream().anyMatch(filter -> filter.matches(acl)))
-                .toList();
+                .filter(acl -> isRevoked(acl.entry(), denials));
     }
 
     private static boolean isRevoked(AccessControlEntry denial, Set<AclBinding> denials) {

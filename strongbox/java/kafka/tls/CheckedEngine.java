@@ -136,6 +136,9 @@ final class CheckedEngine extends SSLEngine {
             return;
         }
         if (refusal == null) {
+            if (passed != null && passed.isRestoreUnfinished() && !revoked.isRestoreUnfinished()) {
+                requireNewLogin();
+            }
             if (client != null) {
                 refusal =
                         passed == null && !getUseClientMode()
@@ -153,6 +156,13 @@ final class CheckedEngine extends SSLEngine {
             }
         }
         throw new SSLHandshakeException(refusal);
+    }
+
+    /** Ends a client's connection, which may have logged in with a password of a snapshot. */
+    private void requireNewLogin() throws SSLException {
+        if (!getUseClientMode() && (client == null || client.isOfClient())) {
+            throw new SSLException("the restore has finished, so the client must log in again");
+        }
     }
 
     private ClientCertificate readClient() throws SSLException {

@@ -1,30 +1,25 @@
 package strongbox;
 
-import java.io.IOException;
+import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
-import java.nio.file.NoSuchFileException;
-import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.function.Predicate;
 import javax.security.auth.x500.X500Principal;
-import org.apache.kafka.common.KafkaException;
-import org.slf4j.LoggerFactory;
 
 /**
- * One version of the host's list of revoked client certificates. roles/tls/host/revocation_file.py
- * writes the file, and describes its format.
- *
- * <p>An unreadable file leaves the previous version in force, and prevents a start. A missing file
- * counts as an empty list, even if one was loaded before.
+ * One version of the revocations that a server enforces: the host's list, and what {@link
+ * StoredRevocations} adds from Kafka's metadata. roles/tls/host/revocation_file.py writes the list,
+ * and describes its format.
  */
 final class RevokedCertificates {
     /**
@@ -40,9 +35,39 @@ final class RevokedCertificates {
             String caId,
             byte[] name,
             X500Principal issuer,
+            long thisUpdate,
+            BigInteger number,
             long nextUpdate,
             int width,
             String serials) {
+        static Crl parse(String line) {
+            String[] fields = line.split(" ", 9);
+            byte[] name = Base64.getDecoder().decode(fields[3]);
+            int width = Integer.parseInt(fields[7]);
+            if (width < 1 || fields[8].length() % width != 0) {
+                throw new IllegalArgumentException("a CRL is incomplete");
+            }
+            return new Crl(
+                    fields[1],
+                    fields[2],
+                    name,
+                    new X500Principal(name),
+                    Long.parseLong(fields[4]),
+                    new BigInteger(fields[5]),
+                    Long.parseLong(fields[6]),
+                    width,
+                    fields[8]);
+        }
+
+        /** Whether it is a later CRL of the same CA and listener, as in revocation_file.py. */
+        boolean supersedes(Crl other) {
+            boolean isLater =
+                    thisUpdate == other.thisUpdate
+                            ? number.compareTo(other.number) > 0
+                            : thisUpdate > other.thisUpdate;
+            return isLater && listener.equals(other.listener) && caId.equals(other.caId);
+        }
+
         boolean isSignedBy(String issuerKey) {
             byte[] key = HexFormat.of().parseHex(issuerKey);
             byte[] both = ByteBuffer.allocate(name.length + key.length).put(name).put(key).array();
@@ -75,27 +100,65 @@ final class RevokedCertificates {
 
     // As in external_crls.py.
     private static final int MAX_COUNTER_DIGITS = 8;
-    private static final Path FILE =
-            Path.of(System.getProperty("strongbox.revoked", "/etc/strongbox/revoked-certificates"));
+    private static final RevocationFile FILE = new RevocationFile();
 
     private static volatile RevokedCertificates current;
-    private static Map<String, Object> loadedAttributes;
-    private static String lastError = "";
 
+    /** That of the host's list. */
     final String digest;
-    final List<Crl> crls = new ArrayList<>();
-    private final Map<String, List<Predicate<ClientCertificate>>> rulesBySubject = new HashMap<>();
 
-    private RevokedCertificates(byte[] content) throws GeneralSecurityException {
+    /** Those of the host's list. */
+    final List<Crl> crls;
+
+    private final byte[] content;
+    private final Set<String> stored;
+    private final Set<String> listed = new HashSet<>();
+    private final List<Crl> enforcedCrls = new ArrayList<>();
+    private final Map<String, List<Predicate<ClientCertificate>>> rulesBySubject = new HashMap<>();
+    private boolean isRestoreUnfinished;
+
+    private RevokedCertificates(byte[] content, Set<String> stored)
+            throws GeneralSecurityException {
+        this.content = content;
+        this.stored = stored;
         digest = RenewedTls.sha256(content);
         String text = new String(content, StandardCharsets.UTF_8);
         if (!text.equals("end\n") && !text.endsWith("\nend\n")) {
             throw new IllegalArgumentException("it is incomplete");
         }
-        text.lines().filter(line -> !line.equals("end")).forEach(this::addLine);
+        text.lines().filter(line -> !line.equals("end")).forEach(this::addListedLine);
+        crls = List.copyOf(enforcedCrls);
+        stored.stream().filter(line -> !listed.contains(line)).forEach(this::addStoredLine);
     }
 
-    private void addLine(String line) {
+    private void addListedLine(String line) {
+        if (line.startsWith("crl ")) {
+            enforcedCrls.add(Crl.parse(line));
+        } else if (line.startsWith("restored ")) {
+            isRestoreUnfinished = true;
+        } else {
+            addEntry(line);
+            listed.add(line);
+        }
+    }
+
+    /** A stored line only revokes. So a part of a CRL needs an older CRL of its CA in the list. */
+    private void addStoredLine(String line) {
+        try {
+            if (line.startsWith("crl ")) {
+                Crl part = Crl.parse(line);
+                if (crls.stream().anyMatch(part::supersedes)) {
+                    enforcedCrls.add(part);
+                }
+            } else {
+                addEntry(line);
+            }
+        } catch (RuntimeException invalid) {
+            // Whoever may create ACLs could otherwise keep every server from starting.
+        }
+    }
+
+    private void addEntry(String line) {
         if (line.startsWith("serial ")) {
             String[] fields = line.split(" ", 3);
             addRule(fields[2], client -> client.serial().equals(fields[1]));
@@ -106,16 +169,6 @@ final class RevokedCertificates {
             addRule(
                     fields[4],
                     client -> client.issuedAt() < cutoff && !kept.contains(client.serial()));
-        } else if (line.startsWith("crl ")) {
-            String[] fields = line.split(" ", 9);
-            byte[] name = Base64.getDecoder().decode(fields[3]);
-            int width = Integer.parseInt(fields[7]);
-            if (fields[8].length() % width != 0) {
-                throw new IllegalArgumentException("a CRL is incomplete");
-            }
-            var issuer = new X500Principal(name);
-            long nextUpdate = Long.parseLong(fields[6]);
-            crls.add(new Crl(fields[1], fields[2], name, issuer, nextUpdate, width, fields[8]));
         } else {
             throw new IllegalArgumentException("it has an invalid line");
         }
@@ -131,42 +184,40 @@ final class RevokedCertificates {
     }
 
     /**
-     * Reads the file if it has changed, and throws if no version is in force afterwards.
+     * Takes up the changes of the list and the metadata, and throws if no version is in force
+     * afterwards.
      *
-     * @return why the previous version stays in force, or an empty string.
+     * @return why the previous list stays in force, or an empty string.
      */
     static synchronized String reloadIfChanged() {
-        try {
-            Map<String, Object> attributes = readAttributes();
-            if (!attributes.equals(loadedAttributes)) {
-                current =
-                        new RevokedCertificates(
-                                attributes.isEmpty()
-                                        ? "end\n".getBytes(StandardCharsets.UTF_8)
-                                        : Files.readAllBytes(FILE));
-                loadedAttributes = attributes;
+        String error = FILE.reloadIfChanged(RevokedCertificates::replaceList);
+        Set<String> stored = StoredRevocations.listEnforced();
+        if (stored != current.stored) {
+            try {
+                current = new RevokedCertificates(current.content, stored);
+            } catch (GeneralSecurityException noSha256) {
+                throw new IllegalStateException(noSha256);
             }
-            lastError = "";
-        } catch (IOException | GeneralSecurityException | RuntimeException unusable) {
-            String error = FILE + " cannot be used (" + unusable + "): run deploys/site.py";
-            if (current == null) {
-                throw new KafkaException(error);
-            }
-            if (!error.equals(lastError)) {
-                LoggerFactory.getLogger(RevokedCertificates.class)
-                        .error("The previous revocations stay in force, as {}", error);
-            }
-            lastError = error;
         }
-        return lastError;
+        return error;
     }
 
-    private static Map<String, Object> readAttributes() throws IOException {
-        try {
-            return Files.readAttributes(FILE, "unix:ino,ctime,size");
-        } catch (NoSuchFileException nothingRevoked) {
-            return Map.of();
+    private static void replaceList(byte[] content) throws GeneralSecurityException {
+        boolean isRewritten = current != null;
+        current = new RevokedCertificates(content, StoredRevocations.listEnforced());
+        if (isRewritten) {
+            StoredRevocations.dropServers();
         }
+    }
+
+    /** Whether the host's list has this entry. */
+    boolean isListed(String line) {
+        return listed.contains(line);
+    }
+
+    /** Whether the metadata is from a snapshot, and has yet to get today's passwords or ACLs. */
+    boolean isRestoreUnfinished() {
+        return isRestoreUnfinished;
     }
 
     /** Returns why the certificate is refused, or null if it is not. */
@@ -178,7 +229,7 @@ final class RevokedCertificates {
         }
         boolean needsCrl = false;
         boolean hasCrl = false;
-        for (Crl crl : crls) {
+        for (Crl crl : enforcedCrls) {
             if (!client.isExternal() || !crl.listener().equals(client.listener())) {
                 continue;
             }

@@ -70,6 +70,7 @@ from strongbox.roles.access.plan import (
     find_partition_decreases,
     find_replication_factor_mismatches,
     find_undeclared_topic_settings,
+    is_stored_revocation,
     is_super_user_quota,
     plan_access_changes,
     undeclared_acls,
@@ -141,12 +142,14 @@ class AccessListing:
 
     :param scram_users: the name and mechanism of each credential.
     :param is_isolated: see `BrokerSurvey`. Another host may then get a more recent listing.
+    :param stored_revocations: the ACLs that store revoked certificates, which *acls* lacks.
     """
 
     acls: frozenset[Acl] = frozenset()
     quotas: Sequence[tuple[Entity, Mapping[str, float]]] = ()
     scram_users: Sequence[tuple[str, str]] = ()
     is_isolated: bool = False
+    stored_revocations: frozenset[Acl] = frozenset()
 
 
 @dataclass(frozen=True)
@@ -497,10 +500,13 @@ def _wait_for_busy_brokers(brokers: ServerConnection, wanted: DesiredAccess, wai
 
 
 def fetch_access_listing(ask: Transport) -> AccessListing:
+    acls = fetch_acls(ask)
+    stored = frozenset(filter(is_stored_revocation, acls))
     return AccessListing(
-        fetch_acls(ask),
+        acls - stored,
         [*fetch_quotas(ask).items()],
         sorted(fetch_scram_users(ask)),
+        stored_revocations=stored,
     )
 
 

@@ -73,8 +73,8 @@ def open_restored_volumes(volumes: VolumesHost) -> None:
             predicted=replace(volumes, settings=volumes.settings.model_copy(update=every)),
         )
     add_next_step(
-        "once all volumes are open, and with applications still blocked, install and start the "
-        "services: pyinfra INVENTORY deploys/site.py"
+        "once all volumes are open, install and start the services: "
+        "pyinfra INVENTORY deploys/site.py"
     )
     add_next_step("then follow the remaining steps of the restore in `strongbox help backup`")
 

@@ -138,7 +138,7 @@ def test_renewal_removes_the_crl_of_a_former_ca_but_not_of_a_former_listener(sit
     seen = HostRevocations(crls=former | {"GONE ab": next(iter(former.values()))})
     site.issuers.write_bytes(successor.pem)
     site.crl.write_bytes(successor.crl())
-    monkeypatch.setattr(revocation_sync, "_read", lambda _: seen)
+    monkeypatch.setattr(revocation_sync, "get_host_revocations", lambda _: seen)
     monkeypatch.setattr(
         revocation_sync, "_change", lambda argument, **_: removed.extend(argument.arguments[2])
     )
@@ -263,7 +263,7 @@ def test_issue_time_is_inferred_from_any_validity_that_a_host_can_report():
 
 def test_renewal_fails_if_a_service_does_not_enforce_its_list(site, monkeypatch):
     def finish(seen):
-        monkeypatch.setattr(revocation_sync, "_read", lambda _: seen)
+        monkeypatch.setattr(revocation_sync, "get_host_revocations", lambda _: seen)
         hosts = SimpleNamespace(all_hosts=lambda: [SimpleNamespace(name="b")])
         with Run({}) as run:
             run.commands(
@@ -287,7 +287,7 @@ def test_outdated_folder_updates_a_crl_but_neither_adds_nor_removes_one(site, mo
         withhold_unenforced_crls(plan, {"b": seen})
         assert bool(plan.plan_host("b", seen)[0]) is is_sent is not bool(plan.problems)
     newer, removed = replace(enforced, crls={"BANK newer": None}), []
-    monkeypatch.setattr(revocation_sync, "_read", lambda _: newer)
+    monkeypatch.setattr(revocation_sync, "get_host_revocations", lambda _: newer)
     monkeypatch.setattr(revocation_sync, "_remove_crls", removed.extend)
     monkeypatch.setattr(revocation_sync, "is_folder_outdated", lambda: True)
     revocation_sync.remove_crls_of_former_cas(plan, None)
