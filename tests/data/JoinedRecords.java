@@ -178,11 +178,9 @@ class JoinedRecords {
     /** Loads a revocation list with one entry, or for null none. */
     static void setRevoked(String entry) throws Exception {
         Path list = Path.of(System.getProperty("strongbox.revoked"));
-        if (entry == null) {
-            Files.delete(list);
-        } else {
-            Files.move(Files.writeString(Path.of("new-list"), entry + "\nend\n"), list);
-        }
+        Path written = Path.of("new-list");
+        Files.writeString(written, entry == null ? "end\n" : entry + "\nend\n");
+        Files.move(written, list, java.nio.file.StandardCopyOption.ATOMIC_MOVE);
         var reload = Class.forName("strongbox.RevokedCertificates").getDeclaredMethod("reloadIfChanged");
         reload.setAccessible(true);
         reload.invoke(null);
