@@ -26,6 +26,7 @@ from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
+from strongbox.roles.tls.restore_gate import close_restore_gate
 from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.snapshot_restore import (
@@ -92,6 +93,7 @@ def _open_restored_disks(context: HostContext) -> None:
     """Open disks that were restored from snapshots, and make each quorum agree on its metadata."""
     install_packages_and_accounts(context.host_prerequisites)
     harden_kernel(context.hardening)
+    close_restore_gate(build_revocation_scope(context.cluster))
     open_restored_volumes(context.volumes)
     for quorum in host.loop(list_restored_quorums(context)):  # type: ignore[no-untyped-call]
         keep_newest_metadata(quorum)

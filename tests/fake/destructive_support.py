@@ -218,7 +218,7 @@ class DestructiveSite(Site):
         for name, end in (("zk1", 5), ("zk2", 4), ("zk3", 9)):
             replies = self.inventory.data(name).setdefault("fake_responses", {})
             replies[".probe_metadata_log"] = answer(ObservedLog((1, end)))
-        self.reply({".probe_properties_file": answer({})})
+        self.reply({".probe_properties_file": answer({}), ".begin_restore": answer(None)})
         folders = ("/etc/needrestart", "/etc/needrestart/conf.d")
         self.reply({".probe_paths": answer(dict.fromkeys(folders, PathState(PathKind.ABSENT)))})
         return _select_deploy("unlock", f"volumes_snapshot_confirm={CLUSTER}")

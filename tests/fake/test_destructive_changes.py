@@ -141,5 +141,6 @@ def test_every_function_that_marks_a_change_has_a_row():
     found -= {"report_change", "warn_of_destructive_change"}  # these only pass a change on
     found -= {"check_old_authorizer"}  # see test_old_acls.py
     found -= {"_revoke"}  # see test_revoked_hosts.py
+    found -= {"_store"}  # see test_stored_revocations.py
     found -= {"report_downgrade", "postpone_if_unattended"}  # see test_own_approval.py
     assert found == {kind.function for kind in KINDS.values()}

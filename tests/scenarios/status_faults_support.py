@@ -125,11 +125,11 @@ FAULTS = {
     ),
     "host that returns after a revocation": Fault(
         "revocation.in_use", "critical", "demo still gets in with the revoked", _UNLOCK,
-        observe({"kafka3": _BEHIND}, in_use=_in_use("revoked")), causes.revoke_without_a_host,
+        observe({"kafka3": _BEHIND}, in_use=_in_use("revoked")),
     ),
     "lost list of revocations": Fault(
         "revocation.missed", "critical", "may accept revoked certificates", _UNLOCK,
-        observe({"kafka1": _BEHIND}),
+        observe({"kafka1": _BEHIND}), causes.revoke_without_a_host,
     ),
     "invalid revocation": Fault(
         "revocation.source", "warning", "is invalid", (),

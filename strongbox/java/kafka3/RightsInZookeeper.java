@@ -24,6 +24,7 @@ public final class RightsInZookeeper extends AclAuthorizer {
     @Override
     public void configure(Map<String, ?> configs) {
         super.configure(configs);
+        StoredRevocations.follow(this);
         usage.configure(configs);
         LogFlusher.start(configs); // the authorizer is the one plugin that every broker has
     }

@@ -152,15 +152,13 @@ _GAPS = (
         page="volume-keys.md#replace-a-substituted-disk",
     ),
     KnownGap(
-        "restore-serves-old-access",
-        Severity.MEDIUM,
+        "old-snapshot-unauthenticated",
+        Severity.LOW,
         GapKind.DEFECT,
-        when.ALWAYS,
-        title="A restore briefly reinstates old ACLs and passwords",
-        statement="After a restore from snapshots, brokers accept the ACLs and passwords of that "
-        "time until `strongbox run site` and `strongbox run access` have finished. A snapshot from "
-        "before a re-encryption is not authenticated.",
-        fix="Block applications during a restore, and restrict write access to snapshots.",
+        when.LUKS,
+        title="A snapshot from before a re-encryption is not authenticated",
+        statement="A restore must trust the LUKS header in a snapshot from before a re-encryption.",
+        fix="Restrict write access to snapshots.",
         page="backup.md#restore-a-cluster-from-snapshots",
     ),
     KnownGap(
@@ -268,13 +266,13 @@ _GAPS = (
         page="revocation.md#revoke-a-host-or-connector",
     ),
     KnownGap(
-        "host-misses-revocation",
+        "worker-misses-revocation",
         Severity.MEDIUM,
         GapKind.DEFECT,
-        when.ALWAYS,
-        title="A host that is down misses revocations",
-        statement="A host that was down while a certificate was revoked accepts that certificate "
-        "if it starts by itself.",
+        when.CONNECT,
+        title="A Connect worker that is down misses revocations",
+        statement="A Connect worker that was down while an operator was revoked accepts that "
+        "operator at its REST API if it starts by itself.",
         fix="Run `strongbox run unlock` when it is back.",
         page="revocation.md#where-revoked-certificates-are-recorded",
     ),

@@ -21,7 +21,7 @@ IN_THREAT_MODEL = {
     "a-thief-with-a-host-that-unlocks-at-boot": "tpm-serves-any-system",
     "someone-who-writes-to-a-luks-data-disk": "extra-keyslot",
     "someone-who-writes-to-the-reports": "unsigned-reports reports-can-be-removed",
-    "someone-with-a-revoked-or-expired-client-certificate": "host-misses-revocation",
+    "someone-with-a-revoked-or-expired-client-certificate": "worker-misses-revocation",
     "a-compromised-node_exporter-or-audit-forwarder": "former-sidecar-keys",
     "root-on-one-host": "connect-beside-broker",
     "an-operator-with-an-outdated-clone": "outdated-clone",

@@ -89,6 +89,7 @@ final class UsageTracker {
     private Path file;
     private boolean enforcesAcls;
     private Audit audit;
+    private RestoreGate restoreGate;
 
     void configure(Map<String, ?> configs) {
         file = Path.of((String) configs.get("strongbox.uses"));
@@ -117,6 +118,7 @@ final class UsageTracker {
             merged.clear();
             completeSince.set(now());
         }
+        restoreGate = new RestoreGate(configs);
         audit = new Audit(configs);
         audit.start();
         scheduler.scheduleWithFixedDelay(this::write, 0, WRITE_INTERVAL_S, TimeUnit.SECONDS);
@@ -135,6 +137,7 @@ final class UsageTracker {
         List<AuthorizationResult> results = enforcesAcls
                 ? authorizePerTopic(context, actions, authorizer)
                 : actions.stream().map(UsageTracker::allowUnenforced).toList();
+        results = restoreGate.restrict(context, actions, results);
         audit.logIfNewConnection(context);
         audit.logDecisions(recordDecisions(context, actions, results));
         return results;

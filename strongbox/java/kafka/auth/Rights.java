@@ -30,6 +30,12 @@ public final class Rights extends StandardAuthorizer {
     }
 
     @Override
+    public void completeInitialLoad() {
+        StoredRevocations.follow(this); // before the listeners open
+        super.completeInitialLoad();
+    }
+
+    @Override
     public List<AuthorizationResult> authorize(
             AuthorizableRequestContext context, List<Action> actions) {
         return usage.authorize(context, actions, super::authorize);
