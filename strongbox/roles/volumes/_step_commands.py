@@ -33,6 +33,11 @@ from strongbox.roles.volumes.plan import DesiredVolume, VolumeAction, VolumeStep
 from strongbox.roles.volumes.scripts import build_volume_step_command
 from strongbox.roles.volumes.token import Token
 
+RECOVERY_KEY_ADVICE = (
+    "A printed recovery key opens a volume too: see 'Open a volume with the recovery key' in "
+    "`strongbox help volume-keys`"
+)
+_STAYS_CLOSED = "stays closed"
 #: The only reasons to format a disk, as `FormatRequest.why` names them. The host checks each again.
 _FORMAT_REASONS = {
     VolumeStepReason.EMPTY: "empty",
@@ -74,7 +79,7 @@ def build_step_commands(
                 )
                 call = host_call(open_luks_volume, device, uuid, mapping, [], key)
             case VolumeAction.OPEN:
-                key = key or unwrap_machine_key(volumes, volume, step.token, outcome="stays closed")
+                key = key or unwrap_machine_key(volumes, volume, step.token, outcome=_STAYS_CLOSED)
                 flags = plan.choose_dm_crypt_flags(volume.settings, disk.rotational)
                 options = [OPEN_OPTIONS[flag] for flag in flags]
                 call = host_call(open_luks_volume, device, uuid, mapping, options, key)
@@ -158,4 +163,5 @@ def unwrap_machine_key(
             token.wrapped, volumes.make_machine_key_wrap_context(volume.name)
         )
     except CustodyError as error:
-        raise host_error(f"volume {volume.name!r} {outcome}: {error}") from None
+        advice = f". {RECOVERY_KEY_ADVICE}" if outcome == _STAYS_CLOSED else ""
+        raise host_error(f"volume {volume.name!r} {outcome}: {error}{advice}") from None

@@ -11,7 +11,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes import files
+from strongbox.roles.volumes import files, locked_notice
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import VolumesHost
@@ -20,8 +20,8 @@ from strongbox.roles.volumes.operations import make_volume_state_probe
 
 @dataclass
 class VolumesHostRole(HostRole):
-    """The volumes' tools, the script that keeps services from starting without them, and the boot
-    unlock service.
+    """The volumes' tools, the script that keeps services from starting without them, the notice of
+    a locked host, and the boot unlock service.
     """
 
     build_host: Callable[[], VolumesHost]
@@ -54,6 +54,9 @@ class VolumesHostRole(HostRole):
             pcrs=settings.unlock_pcrs,
         )
 
+    def install(self) -> None:
+        locked_notice.install_locked_notice(self.host)
+
     @property
     def packages(self) -> Iterator[str]:
         yield from files.list_volume_packages(self.host.settings)
@@ -64,12 +67,13 @@ class VolumesHostRole(HostRole):
     def files(self) -> Iterator[ManagedDirectory | ManagedFile]:
         if not self.host.settings.unencrypted:
             yield from files.render_mount_check_files(self.host)
+            yield from locked_notice.render_locked_notice_files(self.host)
         if self.boot_unlock:
             yield from boot.render_boot_unlock_files(self.boot_unlock)
 
     @property
     def inspected_paths(self) -> Iterable[str]:
-        return boot.STATE_PATHS
+        return (*boot.STATE_PATHS, *locked_notice.map_locked_notice_links(self.host))
 
     @property
     def host_queries(self) -> Iterable[HostQuery[Any]]:
