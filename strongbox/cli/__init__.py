@@ -14,6 +14,8 @@ _SECTIONS = {
                       "Create and list the cluster's certificate authorities (CAs)."),
         ListedCommand("custody", "custody:custody",
                       "Manage the keys of the encrypted volumes and their backups."),
+        ListedCommand("schedule", "schedule:schedule",
+                      "Renew the hosts' certificates daily, with a systemd timer."),
         ListedCommand("ports", "ports:ports",
                       "Export the required connections for a firewall, as CSV."),
         ListedCommand("metrics", "metrics:metrics",

@@ -10,10 +10,12 @@ import pytest
 
 from lab.state import USER
 from strongbox.roles.tls.pki.certificate_profiles import find_matching_sans
+from tests.fake.conftest import ended
 from tests.scenarios import decommission_support as decommission
 from tests.scenarios import team_support as team
 from tests.scenarios.kmip_support import declare_kmip, kmip, remove_kmip_settings
 from tests.scenarios.kraft_support import wait_until_healthy
+from tests.scenarios.timer_support import UNIT, operator_machine, renews_certificate
 from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
 from tests.support.cluster.git_clones import commit_all
 from tests.support.disks import at_rest
@@ -28,6 +30,7 @@ __all__ = ["in_lab", "kmip", "openbao"]
 HOST, FQDN = "kafka1", "kafka1.lab.test"
 DEVICE, VOLUME = f"{DISK}main", f"{FQDN}/main"
 ALIAS, RECORD = "kafka.lab.test", "cat /etc/strongbox/deployed-commit"
+UNLOCK, ISSUE, LOGIN = "strongbox run unlock", "cat /etc/issue.d/*", "bash -lic true </dev/null"
 
 
 def _disk_image(cluster):
@@ -65,27 +68,56 @@ def test_install(cluster):
     _declare_volumes(cluster, "main", "data1")
     cluster.declare(custody_try_days=30)
     cluster.deploy("site", "--dry")
-    cluster.install()
+    assert "strongbox schedule" in cluster.deploy("site")
+    cluster.deploy("access")
+    cluster.issue_bundles()
 
 
 def test_timer_renews_from_a_clone_that_never_pulls(cluster):
     """The folder stays in Git from here on."""
     team.share_folder(cluster)
-    team.renew_by_timer(cluster, HOST)
-    cluster.declare(tls_extra_names=[ALIAS])
-    commit = commit_all(cluster.folder, "Add a name")
-    cluster.deploy("site")
-    assert find_matching_sans(team.renew_by_timer(cluster, HOST), [ALIAS])
-    assert commit in cluster.ssh(HOST, RECORD)
+    with operator_machine(cluster) as machine:
+        passphrase = cluster.lab.passphrase.read_text()
+        with renews_certificate(cluster, HOST):
+            ended(machine.strongbox("schedule", STRONGBOX_CA_PASSPHRASE=passphrase), 0, "passed")
+        assert cluster.ssh(HOST, "ls /var/lib/strongbox-renewal-attempt")
+
+        cluster.declare(tls_extra_names=[ALIAS])
+        commit = commit_all(cluster.folder, "Add a name")
+        assert "strongbox schedule" not in cluster.deploy("site")
+        with renews_certificate(cluster, HOST):
+            assert machine.let_timer_elapse() == "success"
+        assert find_matching_sans(cluster.served_certificate(HOST, 9094), [ALIAS])
+        assert commit in cluster.ssh(HOST, RECORD)
+        assert machine.run("cat /root/mail").returncode
+
+        # Nothing is due, and yet a wrong passphrase shows.
+        seal = f"systemd-creds encrypt --name=ca-passphrase - /etc/{UNIT}.credential"
+        ended(machine.run(f"echo a-former-passphrase | {seal}"), 0)
+        assert machine.let_timer_elapse() == "exit-code"
+        ended(machine.run("cat /root/mail"), 0, f"{UNIT}.service has failed", "passphrase")
+        assert "timer's last run has failed" in machine.strongbox("status").stdout
+
+        ended(machine.strongbox("schedule --remove"), 0)
+        assert machine.run("find /etc -name 'strongbox*' ! -type d").stdout == ""
 
 
 def test_outdated_clone_unlocks_but_does_not_deploy(cluster):
     record = cluster.ssh(HOST, RECORD)
     cluster.tool("reboot", HOST)
+    until(lambda: UNLOCK in cluster.ssh(HOST, ISSUE, check=False), "the notice")
+    assert UNLOCK in (cluster.lab.host_folder(HOST) / "console.log").read_text(errors="replace")
+    assert UNLOCK in cluster.ssh(HOST, LOGIN)
+    start = "! systemctl start kafka && journalctl --sync && journalctl -b -u kafka -p emerg"
+    assert UNLOCK in cluster.ssh(HOST, start)
+    missing = cluster.refused("unlock", "--dry", custody_identity_file="lost.age")
+    assert "lost.age" in missing and "recovery key" in missing
     with team.in_clone(cluster, "colleague"):
         assert "this folder is out of date" in cluster.deploy("unlock")
         assert "which this branch does not have" in cluster.refused("site")
     assert cluster.ssh(HOST, RECORD) == record
+    assert UNLOCK not in cluster.ssh(HOST, f"{ISSUE}; {LOGIN}")
+    assert cluster.ssh(HOST, "systemctl --failed --no-legend") == ""
 
 
 def test_deviations_and_untested_keys_are_reported(cluster):

@@ -23,7 +23,7 @@ from strongbox.operator_io.secret_source import SecretSource, parse_command_sett
 from strongbox.roles.custody.vault.connection import VaultConnection
 from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.settings import reject_shared_credentials
-from strongbox.roles.tls.pki.ca_passphrase import DEFAULT_VARIABLE
+from strongbox.roles.tls.pki.ca_passphrase import DEFAULT_VARIABLE, find_systemd_credential
 from strongbox.roles.tls.pki.certificate_profiles import COMMON_NAME_LIMIT, CaName
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.private_keys import KeyType
@@ -346,7 +346,7 @@ class TlsSettings(RoleSettings):
     def passphrase_source(self) -> SecretSource:
         file, command = self.passphrase_file or "", self.passphrase_command or ()
         variable = "" if file or command else self.passphrase_env or DEFAULT_VARIABLE
-        return SecretSource(file, command, variable)
+        return find_systemd_credential() or SecretSource(file, command, variable)
 
 
 # One machine signs for the whole cluster, so its hosts must agree on these.

@@ -1,9 +1,7 @@
 import datetime
 import os
 import re
-import shutil
 import stat
-import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -101,19 +99,3 @@ def test_metrics_file_is_replaced_atomically_and_is_world_readable(tmp_path):
         certs_report.write_metrics_file(path, "\ud800")
     assert path.read_text() == "after"
     assert list(tmp_path.iterdir()) == [path]
-
-
-@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd")
-def test_example_systemd_units_pass_systemd_analyze(tmp_path):
-    for path in (PROJECT / "docs" / "examples").glob("strongbox-*"):
-        # systemd-analyze also checks that the executable exists.
-        text = re.sub("/etc/kafka-strongbox/.venv/bin/[a-z]+", "/bin/true", path.read_text())
-        (tmp_path / path.name).write_text(text)
-    units = sorted(map(str, tmp_path.iterdir()))
-    assert len(units) == 5
-    result = subprocess.run(
-        ["systemd-analyze", "verify", "--man=no", *units],
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    assert result.returncode == 0, result.stderr
-    assert "strongbox-" not in result.stderr

@@ -11,6 +11,7 @@ from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
 from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
+from strongbox.roles.tls.host.renewal_attempts import read_renewal_attempt
 from strongbox.roles.tls.host.revocation_file import HostRevocations, read_host_revocations
 
 #: A file beside the stores, which records that the cluster's CA directory has a trust anchor.
@@ -69,6 +70,7 @@ class HostStoresReport:
     :param all: the base paths of all stores that have a truststore in the same folders.
     :param missed_renewals: the lines of `MISSED_RENEWALS`.
     :param uses: the certificates of the clients of the host's services.
+    :param renewal_attempt: see `read_renewal_attempt`.
     """
 
     stores: dict[str, StoreReport]
@@ -77,6 +79,7 @@ class HostStoresReport:
     missed_renewals: tuple[str, ...] = ()
     revocations: HostRevocations = field(default_factory=HostRevocations)
     uses: tuple[CertificateUse, ...] = ()
+    renewal_attempt: int = 0
 
 
 def probe_stores(asked: dict[str, dict[str, Any]]) -> HostStoresReport:
@@ -108,6 +111,7 @@ def probe_stores(asked: dict[str, dict[str, Any]]) -> HostStoresReport:
         tuple(read_file_lines(MISSED_RENEWALS)),
         read_host_revocations(),
         read_certificate_uses(),
+        read_renewal_attempt(),
     )
 
 

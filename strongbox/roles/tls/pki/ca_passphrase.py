@@ -17,6 +17,8 @@ from strongbox.operator_io.secret_source import Secret, SecretError, SecretSourc
 from strongbox.operator_io.text import decode_text, strip_invisible
 
 DEFAULT_VARIABLE = "STRONGBOX_CA_PASSPHRASE"
+#: The name of the systemd credential in which a renewal timer gets the passphrase.
+CREDENTIAL = "ca-passphrase"
 SHORTEST = 12  # characters, for a passphrase that protects new keys
 
 
@@ -30,6 +32,15 @@ class Passphrase(Secret):
     def __init__(self, value: str, former: str = "") -> None:
         super().__init__(value)
         self.readings = tuple(dict.fromkeys((value, former or value)))
+
+
+def find_systemd_credential() -> SecretSource | None:
+    """Return the source of the passphrase that systemd has given this service, if any."""
+    folder = os.environ.get("CREDENTIALS_DIRECTORY")
+    if not (folder and Path(folder, CREDENTIAL).exists()):
+        return None
+    # Not as a file: systemd may grant access by an ACL, which looks like a group's.
+    return SecretSource(command=("systemd-creds", "cat", CREDENTIAL))
 
 
 def read_ca_passphrase(
