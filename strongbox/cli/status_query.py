@@ -14,13 +14,14 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
 from strongbox.cli import status_notes
+from strongbox.cli._renewal_timer import RenewalTimer
 from strongbox.cli._status_keystores import KeystoreReview, review_keystores
 from strongbox.cli._status_services import (
     ObservedHost,
@@ -40,6 +41,7 @@ from strongbox.operator_io.git import find_work_tree
 from strongbox.operator_io.uncommitted import list_uncommitted
 from strongbox.protocol.polling import poll
 from strongbox.roles.kafka.facts import ClusterReport, build_cluster_report
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import BrokerMembers, read_partition_state
 from strongbox.roles.kafka.shell_commands import build_broker_access, make_members_probe
 from strongbox.roles.migration import plan as migration
@@ -56,6 +58,7 @@ from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.revoked_certificates import is_certificate_revoked
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
+from strongbox.roles.tls.renewal_schedule import find_neglected_renewal
 from strongbox.roles.tls.revocation_plan import (
     RevocationPlan,
     describe_unenforced_revocations,
@@ -70,11 +73,7 @@ from strongbox.services.host.disk_failures import read_disk_failures
 from strongbox.services.host.service_state import RELOAD_S, measure_disk_usage
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring._membership import Membership, Standing, classify_hosts, select
-from strongbox.wiring._membership_evidence import (
-    BrokerUnit,
-    build_evidence,
-    select_disabled_brokers,
-)
+from strongbox.wiring._membership_evidence import BrokerUnit, build_evidence
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
 from strongbox.wiring.host_context import CONTROLLER_WIRING, KAFKA_WIRING
 from strongbox.wiring.prechecks.stale_folder import describe_newer_commit
@@ -176,6 +175,9 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     if not all(service.service_role_input.is_software_known for service in survey.services):
         notes.insert(0, _NO_ARCHIVE)
     notes += status_notes.find_work_in_folder(cluster, cas, uses, standings)
+    notes += RenewalTimer(cluster.name).describe_failure()
+    attempts = [host.stores.renewal_attempt for host in observed.values()]
+    notes += find_neglected_renewal(attempts, keystores.certificates, tls, now)
     return ClusterStatus(
         name=cluster.name,
         at=now,
@@ -536,12 +538,11 @@ def _classify_members(
         volumes = survey.contexts[name].volumes.desired_volumes
         mounts = (host.volumes.get_disk(volume.name).mount_point for volume in volumes)
         units[name] = BrokerUnit(
-            host.services[KAFKA_WIRING.unit],
+            cast(ObservedBroker, host.services[KAFKA_WIRING.unit]),
             is_installed=KAFKA_WIRING.unit not in host.absent_units,
             has_unmounted_volume=any(mount.state != "mounted" for mount in mounts),
         )
-    disabled = select_disabled_brokers(cluster, units)
-    return classify_hosts(build_evidence(cluster, revocations.removed, members, disabled))
+    return classify_hosts(build_evidence(cluster, revocations.removed, members, units))
 
 
 def _add_revocation_states(

@@ -10,6 +10,7 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
+from strongbox.runtime._membership_steps import find_revoked_hosts
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.host_context import volumes_by_host
 
@@ -17,4 +18,5 @@ NEEDS = DeployNeeds(all_hosts="it first checks the LUKS headers of all hosts")
 
 
 def erase_volumes() -> None:
-    keys.erase_volume(volumes_by_host(begin_deploy()))
+    cluster = begin_deploy()
+    keys.erase_volume(volumes_by_host(cluster), revoked=find_revoked_hosts(cluster))

@@ -9,10 +9,11 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._key_deploy_startup import begin_key_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring.host_context import volumes_by_host
 
 NEEDS = DeployNeeds(all_hosts="it first checks the LUKS headers of all hosts")
 
 
 def reencrypt_volumes() -> None:
-    keys.reencrypt_confirmed_volume(begin_key_deploy())
+    keys.reencrypt_confirmed_volume(volumes_by_host(begin_deploy()))

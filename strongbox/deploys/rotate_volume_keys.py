@@ -11,10 +11,11 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._key_deploy_startup import begin_key_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring.host_context import volumes_by_host
 
 NEEDS = DeployNeeds(all_hosts="the host's old keys would stay valid, and no later run would notice")
 
 
 def rotate_volume_keys() -> None:
-    keys.rotate_keyslot_keys(begin_key_deploy())
+    keys.rotate_keyslot_keys(volumes_by_host(begin_deploy()))

@@ -10,10 +10,11 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._key_deploy_startup import begin_key_deploy
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring.host_context import volumes_by_host
 
 NEEDS = DeployNeeds(repeat_after_skip=True)
 
 
 def try_keys() -> None:
-    keys.run_key_recovery_drills(begin_key_deploy())
+    keys.run_key_recovery_drills(volumes_by_host(begin_deploy()))

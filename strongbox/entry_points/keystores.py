@@ -78,7 +78,10 @@ def tls_keystores(
         keystore_group=group, keystore_folder=folder, keystores=stores, client_cas=client_cas
     )
     cluster = load_with_peers(
-        ("tls", "rotate"), tls_store_type=store_type, tls_extra_names=extra_names
+        ("tls", "rotate"),
+        allows_revoked=check_only,
+        tls_store_type=store_type,
+        tls_extra_names=extra_names,
     )
     remove_passphrase_from_env(cluster)
     protect_secret_files(cluster, only_warn=check_only)

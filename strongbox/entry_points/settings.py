@@ -16,6 +16,7 @@ from strongbox.engine.settings import RemotePath, RoleSettings
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.inventory.role_hosts import combine_role_hosts, drop_foreign_keys, load_role_host
 from strongbox.inventory.stored_confirmations import describe_stored_confirmations, read_host_data
+from strongbox.wiring._membership_evidence import find_revoked_in_anchor
 
 # Names are put into shell commands, unit files and needrestart's Perl as they are.
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,63}")
@@ -97,12 +98,15 @@ def load_host(roles: Collection[str], **arguments: Any) -> DeclaredHost:
     return load_role_host(host.name, _merge_with_data(host, arguments), roles)
 
 
-def load_with_peers(roles: tuple[str, ...], peer_key: str = "", **arguments: Any) -> Cluster:
+def load_with_peers(
+    roles: tuple[str, ...], peer_key: str = "", *, allows_revoked: bool = False, **arguments: Any
+) -> Cluster:
     """Return the current host as `load_host` does, validated together with its peers.
 
     Its peers are the hosts that have called this before in the run, so the last one sees all.
 
     :param peer_key: hosts with this key in their data are peers too, also outside ``--limit``.
+    :param allows_revoked: do not refuse a host that the cluster's trust anchor has revoked.
     """
 
     def load_peers() -> dict[str, DeclaredHost]:
@@ -116,7 +120,14 @@ def load_with_peers(roles: tuple[str, ...], peer_key: str = "", **arguments: Any
     own = load_host(roles, **arguments)
     nodes = once_per_run(f"hosts with {roles}", load_peers)
     nodes[host.name] = own
-    return combine_role_hosts(dict(sorted(nodes.items())))
+    cluster = combine_role_hosts(dict(sorted(nodes.items())))
+    if not allows_revoked and host.name in find_revoked_in_anchor(cluster):
+        raise host_error(
+            f"{own.common.hostname} was removed from the cluster {cluster.name} and revoked, so "
+            "nothing was changed: remove it from the inventory; to admit it again, see 'A revoked "
+            "host' in `strongbox help revocation`"
+        )
+    return cluster
 
 
 def get_declarations(what: str) -> dict[str, object]:

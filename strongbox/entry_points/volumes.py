@@ -41,12 +41,15 @@ from strongbox.roles.volumes import files
 from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.keys import deploy as key_steps
+from strongbox.roles.volumes.locked_notice import install_locked_notice
 from strongbox.roles.volumes.operations import (
     find_pending_header_writes,
     had_locked_volume_at_planning,
     has_volume_with_data,
 )
 from strongbox.roles.volumes.role import VolumesHostRole
+from strongbox.roles.volumes.unlock_precheck import require_age_identity
+from strongbox.wiring._membership_evidence import find_revoked_in_anchor
 from strongbox.wiring.host_context import build_ebs_hosts, check_ebs_volumes_in_aws, volumes_by_host
 from strongbox.wiring.prechecks.stale_folder import require_current_key_backups
 
@@ -61,15 +64,23 @@ def _begin(
     read_only: bool = False,
     wraps_keys: bool = True,
     is_essential: bool = False,
+    allows_revoked: bool = False,
     **arguments: Any,
 ) -> tuple[Cluster, dict[str, VolumesHost]]:
     """Return the declared hosts, and the role's input with the current host as its only one.
 
     :param wraps_keys: False for a step that may go on while other hosts are down.
     :param is_essential: as for `begin_role`.
+    :param allows_revoked: for a step that sends a revoked host no key.
     """
     roles = ("volumes", "custody", "evidence", *more_roles)
-    cluster = load_with_peers(roles, "volumes_layout", volumes_layout=layout, **arguments)
+    cluster = load_with_peers(
+        roles,
+        "volumes_layout",
+        allows_revoked=allows_revoked or read_only,
+        volumes_layout=layout,
+        **arguments,
+    )
     volumes = volumes_by_host(cluster)[host.name]
     if volumes.settings.unencrypted:
         raise host_error(
@@ -122,6 +133,7 @@ def encrypted_volumes(
     if at_boot:
         boot.install_boot_unlock(at_boot)
     role.provision_volumes(volumes, hosts)
+    install_locked_notice(volumes, unit)
     key_steps.ensure_recovery_keys_and_backups(volumes, header_writes)
     if not at_boot:
         boot.remove_boot_unlock()
@@ -173,7 +185,8 @@ def _list_next_steps(volumes: VolumesHost, unit: str | None, is_new: bool) -> It
 @entry_point("Unlock volumes")
 def unlock_volumes(layout: Layout | None = None) -> None:
     """Open and mount existing volumes, as after a reboot. No service is started."""
-    _, hosts = _begin(layout, wraps_keys=False, is_essential=True)
+    cluster, hosts = _begin(layout, wraps_keys=False, is_essential=True)
+    require_age_identity(hosts[host.name], cluster.nodes[host.name].custody)
     steps = ["no service is started: start those that use the volumes"]
     steps *= had_locked_volume_at_planning(host.name, hosts)
     role.unlock_volumes(hosts[host.name])
@@ -210,7 +223,8 @@ def restore_volume_header(layout: Layout | None = None) -> None:
 @entry_point("Erase volume")
 def erase_volume(layout: Layout | None = None) -> None:
     """Irreversibly crypto-erase the volume in ``volumes_erase_confirm``."""
-    key_steps.erase_volume(_begin(layout, wraps_keys=False)[1])
+    cluster, hosts = _begin(layout, wraps_keys=False, allows_revoked=True)
+    key_steps.erase_volume(hosts, revoked=find_revoked_in_anchor(cluster))
 
 
 @entry_point("EBS volumes")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 
-from pyinfra import host, inventory, logger
+from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError, PyinfraError
 
 from strongbox.engine._call_format import HostCallError
@@ -33,19 +33,66 @@ from strongbox.wiring._membership_evidence import (
     read_removed_subjects,
 )
 from strongbox.wiring.cluster_members import list_undeclared_voters
-from strongbox.wiring.prechecks.stale_folder import CONFIRM as STALE_CONFIRM
+from strongbox.wiring.prechecks.stale_folder import is_stale_folder_confirmed
+
+_REVOKED = (Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
+
+
+def refuse_revoked_hosts(cluster: Cluster) -> None:
+    """Stop a run that includes a revoked host. `begin_deploy` calls this for every deploy."""
+    revoked = _select_in_run(cluster, classify_by_revocations(cluster), *_REVOKED)
+    refused = [standing for standing in revoked if not _is_exempt(cluster, standing)]
+    if refused:
+        lines = [_describe_revoked(cluster, standing) for standing in refused]
+        skipped = sorted({*cluster.excluded_down_hosts, *(standing.name for standing in refused)})
+        if not find_reasons_not_to_skip(cluster, get_run_options().deploys, skipped):
+            lines.append(f"To go on without it, add --data skip_hosts={','.join(skipped)}")
+        _refuse(lines)
+    if "site" in _list_deploy_names():
+        for standing in revoked:
+            line = (
+                f"{standing.hostname} was removed and revoked, and this run admits a host of that "
+                "name again"
+            )
+            once_per_run(line, partial(warn_of_destructive_change, line))
+
+
+def _list_deploy_names() -> set[str]:
+    return {deploy.name for deploy in get_run_options().deploys}
+
+
+def _is_exempt(cluster: Cluster, revoked: Standing) -> bool:
+    """Return whether the run may include a revoked host. These are all the exceptions."""
+    options, names = get_run_options(), _list_deploy_names()
+    if revoked.membership is Membership.REDECLARED:
+        if "site" in names:  # it admits the host, with the operator's approval
+            return True
+        if names <= {"unlock", "restore_header"}:  # site can admit it only with open volumes
+            return is_stale_folder_confirmed(cluster.name)
+    if any(deploy.has_own_steps for deploy in options.deploys):
+        return False
+    # These send it no secret.
+    if names == {"rotate_certs"}:  # a routine renewal leaves it out, and fails at its end
+        return options.is_essential
+    if names == {"move_partitions"}:
+        return revoked.name in cluster.any_host.move.off
+    return names == {"erase_volumes"}
+
+
+def find_revoked_hosts(cluster: Cluster) -> set[str]:
+    """Return the inventory's names of the revoked hosts, for a deploy that may include them."""
+    return {standing.name for standing in select(classify_by_revocations(cluster), *_REVOKED)}
 
 
 def check_members_for_site(cluster: Cluster) -> None:
-    """Refuse a revoked host and another cluster's trust anchor, and report the other exceptions.
+    """Refuse another cluster's trust anchor and a revoked service, and report the other exceptions.
 
     Call on every host.
     """
-    if foreign := select(classify_by_revocations(cluster), Membership.FOREIGN):
-        _refuse([": ".join(explain_foreign_hosts(foreign))])
-    _refuse_revoked_hosts(cluster, Membership.REVOKED_ELSEWHERE)
     _refuse_revoked_subjects(cluster)
     standings = classify_in_run(cluster)
+    if foreign := select(standings, Membership.FOREIGN):
+        _refuse([": ".join(explain_foreign_hosts(foreign))])
     once_per_run("membership report", partial(_report_for_site, cluster, standings))
 
 
@@ -60,23 +107,6 @@ def _report_for_site(cluster: Cluster, standings: list[Standing]) -> None:
             f"{item.name} is being removed, and this run brings its broker back: to finish the "
             "removal instead, first remove it from the inventory"
         )
-    for item in _select_in_run(cluster, standings, Membership.REDECLARED):
-        warn_of_destructive_change(
-            f"{item.hostname} was removed and revoked, and this run admits a host of that name "
-            "again"
-        )
-
-
-def check_members_for_unlock(cluster: Cluster) -> None:
-    """Refuse to give a revoked host its disk keys. Call it in each deploy that sends any.
-
-    With ``custody_stale_confirm``, a host that was revoked and is declared again gets them.
-    """
-    _refuse_revoked_hosts(cluster, Membership.REVOKED_ELSEWHERE)
-    # The volumes of a host that returns must be open before deploys/site.py can admit it.
-    command_line = inventory.get_override_data()  # type: ignore[no-untyped-call]
-    if command_line.get(STALE_CONFIRM) != cluster.name:
-        _refuse_revoked_hosts(cluster, Membership.REDECLARED)
 
 
 def find_drained_brokers(cluster: Cluster) -> set[str]:
@@ -86,8 +116,7 @@ def find_drained_brokers(cluster: Cluster) -> set[str]:
 
 
 def check_members_for_rotation(cluster: Cluster) -> None:
-    """Refuse to certify a revoked host, in a rotation that is not routine."""
-    _refuse_revoked_hosts(cluster, Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
+    """Refuse to certify a revoked service or connector, in a rotation that is not routine."""
     _refuse_revoked_subjects(cluster)
 
 
@@ -100,7 +129,7 @@ def check_members_for_renewal(cluster: Cluster) -> tuple[dict[str, str], set[str
     for broker in select_undeclared_brokers(standings):
         line = "not renewed: " + ": ".join(explain_undeclared_broker(broker, len(cluster.brokers)))
         once_per_run(line, partial(fail_at_end, line))
-    revoked = select(standings, Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
+    revoked = select(standings, *_REVOKED)
     drained = _advise_on_drained_brokers(cluster, standings)
     return {it.name: _describe_revoked(cluster, it) for it in revoked}, drained
 
@@ -147,17 +176,6 @@ def _describe_revoked(cluster: Cluster, standing: Standing) -> str:
         return _describe(standing)
     witnesses = list_hosts_that_revoke(cluster, standing.hostname)
     return f"{_describe(standing)} (it is listed on {abbreviate(witnesses)})"
-
-
-def _refuse_revoked_hosts(cluster: Cluster, *classes: Membership) -> None:
-    revoked = _select_in_run(cluster, classify_by_revocations(cluster), *classes)
-    if not revoked:
-        return
-    lines = [_describe_revoked(cluster, it) for it in revoked]
-    skipped = sorted({*cluster.excluded_down_hosts, *(it.name for it in revoked)})
-    if not find_reasons_not_to_skip(cluster, get_run_options().deploys, skipped):
-        lines.append(f"To go on without it, add --data skip_hosts={','.join(skipped)}")
-    _refuse(lines)
 
 
 def _refuse_revoked_subjects(cluster: Cluster) -> None:

@@ -19,6 +19,7 @@ from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
+from strongbox.runtime._membership_steps import refuse_revoked_hosts
 from strongbox.wiring._phases.migration_status import (
     prefetch_migration_phases,
     refuse_zookeeper_removal,
@@ -31,8 +32,8 @@ from strongbox.wiring.prechecks.stale_folder import require_current_folder
 
 
 def begin_deploy(prefetch_all: bool = False) -> Cluster:
-    """Lock the current host for this run, refuse a folder that is out of date, and return the
-    cluster that the inventory declares.
+    """Lock the current host for this run, refuse an outdated folder and a revoked host, and return
+    the cluster that the inventory declares.
 
     :param prefetch_all: read everything that ``deploys/site.py`` needs in the first command.
     """
@@ -45,6 +46,7 @@ def begin_deploy(prefetch_all: bool = False) -> Cluster:
     if prefetch_all:
         prefetch_revocation_state(declared)
     require_current_folder(declared, prefetch_all)
+    refuse_revoked_hosts(declared)
     once_per_run("origin", lambda: plan_origin_update(declared))
     if is_kraft_only:
         once_per_run(

@@ -34,9 +34,11 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
 from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.roles.tls.renewal_schedule import SCHEDULE
 from strongbox.runtime import revocation
 from strongbox.services.lifecycle import advise_revoking_predecessor
 from strongbox.wiring import HostContext, former_hosts
+from strongbox.wiring._cluster_id import anchor_cluster_id
 from strongbox.wiring.former_hosts import Departure
 from strongbox.wiring.prechecks import stale_folder
 
@@ -168,16 +170,33 @@ def _save_listing(context: HostContext, listed: certified_hosts.CertifiedHost) -
 def revoke_former_certificates(here: HostContext) -> None:
     """Revoke what removed and replaced hosts, services and connectors had. Call on every host,
     once all services run with their current keystores.
+
+    The cluster's ID is recorded first, as it decides whose hosts a later run may revoke.
     """
     cluster = here.cluster
     hosts = here.cluster_context.hosts
     in_run = [hosts[name] for name in sorted(hosts) if _is_in_run(hosts[name])]
+    if host.name == in_run[0].name:
+        _record_cluster_id(name="TLS: note the cluster's ID", here=here)
     due = once_per_run("former certificates", lambda: _plan_revocations(cluster, in_run))
     if not due:
         return
     barrier(name="wait for all hosts: services are up to date", label="services are up to date")
     if host.name == in_run[0].name:
         _revoke(name="TLS: revoke former certificates", cluster=cluster, due=due)
+
+
+@operation()
+def _record_cluster_id(here: HostContext) -> Commands:
+    if state.is_executing:
+        try:
+            is_first_run = anchor_cluster_id(here)
+        except OperatorError as error:
+            raise host_error(str(error)) from None
+        if is_first_run:
+            add_next_step(f"unless a pipeline or timer renews the certificates: {SCHEDULE}")
+    host.noop("nothing to do on the host")
+    yield from ()
 
 
 def _plan_revocations(cluster: Cluster, in_run: list[HostContext]) -> list[Departure]:

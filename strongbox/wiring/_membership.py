@@ -1,6 +1,6 @@
 """Decides whether each host is a member of the cluster. Pure.
 
-``site``, ``unlock``, certificate renewal and ``status`` all act on `classify_hosts`:
+Every deploy and ``status`` act on `classify_hosts`:
 
 | Class             | site           | unlock         | Routine renewal | status               |
 |-------------------|----------------|----------------|-----------------|----------------------|
@@ -14,6 +14,8 @@
 | FOREIGN           | refuses        |                |                 | leads with it        |
 
 (1) Unless the run has ``custody_stale_confirm``: its volumes must be open before site can admit it.
+
+The other deploys refuse both kinds of revoked host: `runtime._membership_steps` has the exceptions.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ class Membership(Enum):
     REDECLARED = auto()
     #: A broker of the cluster that is neither in the inventory nor in the trust anchor.
     UNKNOWN = auto()
-    #: In a trust anchor that lists no host of this inventory, so it may be another cluster's.
+    #: Not in the inventory, and in a trust anchor that may be another cluster's.
     FOREIGN = auto()
 
 
@@ -66,6 +68,9 @@ class Evidence:
     :param revoked_on_hosts: the hosts that were revoked as removed according to other hosts only.
     :param brokers: Kafka's metadata; None if it is unknown.
     :param disabled: the hosts whose broker has served, and is now stopped and disabled.
+    :param anchored_id: the Kafka cluster ID in the trust anchor, if it has one.
+    :param cluster_ids: the cluster IDs with which the inventory's brokers have stored their data.
+    :param unused: the hosts whose broker has no data or keystores, and is not enabled or running.
     """
 
     inventory: Sequence[InventoryHost]
@@ -74,6 +79,9 @@ class Evidence:
     revoked_on_hosts: Collection[str] = ()
     brokers: BrokerMembers | None = None
     disabled: Collection[str] = ()
+    anchored_id: str = ""
+    cluster_ids: Collection[str] = ()
+    unused: Collection[str] = ()
 
 
 @dataclass(frozen=True)
@@ -109,8 +117,7 @@ def classify_hosts(evidence: Evidence) -> list[Standing]:
         standings.append(
             Standing(membership, host.hostname, host.name, may_have_replicas=is_unsure)
         )
-    known = declared | {declared_host.former_hostname for declared_host in evidence.inventory}
-    is_foreign = known.isdisjoint(evidence.certified)
+    is_foreign = _is_anchor_foreign(evidence)
     has_down_broker = any(not standing.is_live for standing in undeclared)
     for hostname in sorted(absent.keys() - {standing.hostname for standing in undeclared}):
         membership = Membership.AWAITS_REVOCATION
@@ -120,6 +127,20 @@ def classify_hosts(evidence: Evidence) -> list[Standing]:
             membership = Membership.UNDECLARED
         standings.append(Standing(membership, hostname))
     return standings + undeclared
+
+
+def _is_anchor_foreign(evidence: Evidence) -> bool:
+    """Return whether nothing shows that the trust anchor is that of the inventory's cluster."""
+    if evidence.anchored_id and evidence.cluster_ids:
+        return {*evidence.cluster_ids} != {evidence.anchored_id}
+    # The hosts are new or locked, or the anchor has no ID yet. A name alone proves nothing: it
+    # must be that of a broker in use, or of the host whose volumes a new one has taken over.
+    listed = {name for name, is_broker in evidence.certified.items() if is_broker}
+    in_use = {host.hostname for host in evidence.inventory}.difference(evidence.unused)
+    taken_over = {
+        host.former_hostname for host in evidence.inventory if host.former_hostname != host.hostname
+    }
+    return (in_use | taken_over).isdisjoint(listed or evidence.certified)
 
 
 def _classify_declared(evidence: Evidence, host: InventoryHost) -> Membership:
@@ -189,8 +210,8 @@ def explain_foreign_hosts(hosts: Sequence[Standing]) -> tuple[str, str]:
     """Return the problem and its fix."""
     names = abbreviate([host.hostname for host in hosts])
     return (
-        f"the trust anchor lists {names} and no host of this inventory, so another cluster may "
-        "have the same name",
+        f"the trust anchor lists {names}, but this inventory's brokers do not have that cluster's "
+        "ID, so another cluster may have the same name",
         "give this cluster its own common_cluster or, if those hosts are gone for good, run for "
         "each: strongbox revoke -i INVENTORY --host HOST --force",
     )

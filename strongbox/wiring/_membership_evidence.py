@@ -19,6 +19,7 @@ from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.kafka.facts import make_broker_probe
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.shell_commands import make_members_probe
@@ -29,6 +30,7 @@ from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.roles.tls.revocation_plan import plan_revocations
 from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.services.host.service_state import ServiceState
+from strongbox.wiring._cluster_id import read_anchored_cluster_id
 from strongbox.wiring._membership import Evidence, InventoryHost, Standing, classify_hosts
 from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.former_hosts import locate_cluster_anchor
@@ -43,7 +45,7 @@ _METADATA_LIMIT_S = 30
 class BrokerUnit:
     """A broker's systemd unit, and what tells a former broker from a new one."""
 
-    state: ServiceState
+    state: ObservedBroker
     is_installed: bool
     has_unmounted_volume: bool
 
@@ -52,30 +54,47 @@ def build_evidence(
     cluster: Cluster,
     removed_subjects: Collection[str] = (),
     brokers: BrokerMembers | None = None,
-    disabled: Collection[str] = (),
+    units: Mapping[str, BrokerUnit] | None = None,
 ) -> Evidence:
     """Add the inventory and the trust anchor to what was observed.
 
     :param removed_subjects: see `RevocationPlan.removed`.
-    :param disabled: from `select_disabled_brokers`.
+    :param units: those of the brokers that were read, by their names in the inventory.
     """
+    units = units or {}
     ids = {name: broker_id for broker_id, name in cluster.broker_hosts_by_id.items()}
     inventory = [
         InventoryHost(name, node.common.hostname, ids.get(name), node.volumes_host)
         for name, node in sorted(cluster.nodes.items())
     ]
-    entries = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)).values()
-    anchored = {
-        entry.subject for of_host in entries for entry in of_host if entry and _is_removal(entry)
-    }
+    hostnames = {declared.name: declared.hostname for declared in inventory}
     return Evidence(
         inventory,
         _list_certified_hosts(cluster),
-        revoked_hosts.select_whole_hosts(cluster.name, anchored),
+        _list_removed_hosts(cluster),
         revoked_hosts.select_whole_hosts(cluster.name, removed_subjects),
         brokers,
-        [cluster.nodes[name].common.hostname for name in disabled],
+        disabled=[hostnames[name] for name in _select_disabled_brokers(cluster, units)],
+        anchored_id=read_anchored_cluster_id(cluster),
+        cluster_ids={unit.state.cluster_id for unit in units.values()} - {""},
+        unused=[hostnames[name] for name, unit in units.items() if _is_unused(unit.state)],
     )
+
+
+def find_revoked_in_anchor(cluster: Cluster) -> set[str]:
+    """Return the hosts of a single role that the folder has revoked, and not admitted again."""
+    revoked = _list_removed_hosts(cluster)
+    if revoked:
+        revoked -= _list_certified_hosts(cluster).keys()
+    return {name for name, node in cluster.nodes.items() if node.common.hostname in revoked}
+
+
+def _list_removed_hosts(cluster: Cluster) -> set[str]:
+    entries = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)).values()
+    subjects = {
+        entry.subject for of_host in entries for entry in of_host if entry and _is_removal(entry)
+    }
+    return revoked_hosts.select_whole_hosts(cluster.name, subjects)
 
 
 def _is_removal(entry: RevocationEntry) -> bool:
@@ -103,7 +122,7 @@ def _list_certified_hosts(cluster: Cluster) -> dict[str, bool]:
     return certified
 
 
-def select_disabled_brokers(cluster: Cluster, units: Mapping[str, BrokerUnit]) -> list[str]:
+def _select_disabled_brokers(cluster: Cluster, units: Mapping[str, BrokerUnit]) -> list[str]:
     """Return the hosts whose broker is as ``move_off`` leaves it, while another one is enabled."""
     if cluster.joins or not any(unit.state.enabled for unit in units.values()):
         return []
@@ -119,6 +138,10 @@ def select_disabled_brokers(cluster: Cluster, units: Mapping[str, BrokerUnit]) -
 
 def _is_switched_off(state: ServiceState) -> bool:
     return not (state.enabled or state.running or state.under_way)
+
+
+def _is_unused(state: ObservedBroker) -> bool:
+    return _is_switched_off(state) and not (state.has_data or state.cluster_id or state.askable)
 
 
 def read_removed_subjects(cluster: Cluster) -> set[str]:
@@ -175,18 +198,18 @@ def classify_in_run(cluster: Cluster, *, finds_undeclared_brokers: bool = True) 
         }
         states = {name: reply for name, reply in replies.items() if reply}
         units = {name: _inspect_unit(cluster, name, states) for name in states}
-        disabled = select_disabled_brokers(cluster, units)
+        disabled = _select_disabled_brokers(cluster, units)
         members = None
         # A takeover has undeclared brokers.
         if (disabled or finds_undeclared_brokers) and not cluster.joins:
             members = _read_members(brokers, states)
         removed = read_removed_subjects(cluster)
-        return classify_hosts(build_evidence(cluster, removed, members, disabled))
+        return classify_hosts(build_evidence(cluster, removed, members, units))
 
     return once_per_run(f"membership, {finds_undeclared_brokers}", classify)
 
 
-def _inspect_unit(cluster: Cluster, name: str, states: Mapping[str, ServiceState]) -> BrokerUnit:
+def _inspect_unit(cluster: Cluster, name: str, states: Mapping[str, ObservedBroker]) -> BrokerUnit:
     """Query the host again only if its broker may have been drained."""
     state, context = states[name], get_host_context(cluster, name)
     if _is_switched_off(state) and any(other.enabled for other in states.values()):

@@ -44,7 +44,6 @@ from strongbox.roles.migration.plan import MigrationPhase, MigrationStatus, Zook
 from strongbox.roles.moves import deploy as moves, executor
 from strongbox.roles.tls.rotation import deploy as rotation, expiry_recovery
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
-from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import departed_services, get_host_context
 from strongbox.wiring.host_context import build_rotation_hosts
@@ -349,7 +348,7 @@ class DestructiveSite(Site):
         ]
         revoked_hosts.add_revoked_host(anchor, "kafka3.fake.test", entries)
         self.unlock()
-        return self._write_deploy("check_members_for_site(cluster)\nwork()")
+        return self._write_deploy("from strongbox.deploys import site\nwork()")
 
     def finalised_migration(self):
         self.migrate_to_kraft()

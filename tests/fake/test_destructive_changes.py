@@ -78,7 +78,7 @@ KINDS = {
     "retired_zookeeper_ca_in_recovery": Kind(
         "_announce_retirement", "zookeeper CA is retired", "zookeeper-g1.retired", 2
     ),
-    "readmitted_host": Kind("_report_for_site", "admits a host of that name", "do-the-work"),
+    "readmitted_host": Kind("refuse_revoked_hosts", "admits a host of that name", "do-the-work"),
     "finalised_migration": Kind("migrate_to_kraft", "finalises the migration", "do-the-work"),
     "finalised_takeover": Kind("adopt", "after this run, ", "do-the-work"),
 }

@@ -14,6 +14,7 @@ from typing import Any
 import paramiko
 import pytest
 
+from strongbox import entry_points
 from strongbox.engine._call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.probe_dispatcher import END
@@ -25,6 +26,8 @@ from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.roles.tls.pki import revoked_hosts
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.luks2_header import LuksHeader
@@ -100,6 +103,37 @@ def project(tmp_path, ready):
             probe_kernel_state=KERNEL, probe_private_files=FileScan(1), list_group_members=[],
         )  # fmt: skip
     return made
+
+
+#: The arguments of each single role, and how it ends for a revoked host; None if it is refused.
+_FOR_REVOKED_HOST = {
+    "ebs_volumes": ("", None),
+    "encrypted_volumes": (LAYOUT, None),
+    "erase_volume": (LAYOUT, "nothing is erased without"),  # it goes on, and sends no key
+    "harden_service": ("'kafka'", "Hardening"),  # it has no secret, and no cluster
+    "reencrypt_volume": (LAYOUT, None),
+    "restore_volume_header": (LAYOUT, None),
+    "rotate_volume_keys": (LAYOUT, None),
+    "tls_keystores": ("'kafka'", None),
+    "try_volume_keys": (LAYOUT, None),
+    "unlock_volumes": (LAYOUT, None),
+}
+
+
+def test_each_single_role_treats_a_revoked_host(project):
+    assert _FOR_REVOKED_HOST.keys() == {*entry_points.__all__}
+    del project.hosts["b"]
+    project.answer("a", probe_volumes=ObservedVolumes({"main": EMPTY}))
+    subjects = revoked_hosts.list_own_subjects("payments", "a.test")
+    entries = [
+        RevocationEntry(it, "", 1_700_000_000, (revoked_hosts.NO_SERIAL,)) for it in subjects
+    ]
+    revoked_hosts.add_revoked_host(project.folder / "ca-trust/payments", "a.test", entries)
+    refusal = "a.test was removed from the cluster payments and revoked"
+    for role, (arguments, expected) in _FOR_REVOKED_HOST.items():
+        result = project.call(f"{NO_FILES}{role}({arguments})", "--dry")
+        assert (expected or refusal) in result.stderr, result.stderr
+        assert (refusal in result.stderr) == (expected is None)
 
 
 def test_config_py_is_not_blamed_for_an_inventory_without_a_cluster(inventory, pyinfra, tmp_path):

@@ -5,14 +5,17 @@ import re
 
 import pytest
 
+from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.wiring.prechecks import _deployed_commit
 from tests.fake.conftest import PROJECT, ended
+from tests.fake.inventory_support import controllers
 from tests.fake.recorded_certificates import NOW
 from tests.fake.status_support import HealthyHosts
 from tests.support.cluster.git_clones import commit_all, git
+from tests.support.hosts.call_replies import answer
 from tests.support.pki.signing_ca import DAY
 from tests.unit.tls_support import CLUSTER
 
@@ -24,6 +27,7 @@ _REVOKES = f"revoke the certificates of the removed host {_FOURTH}"
 # The steps of site.py that concern membership, as recorded hosts cannot install anything.
 _SITE = """
 from pyinfra import host
+from strongbox.deploys import site  # the run counts as that deploy
 from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.runtime.former_host_revocation import revoke_former_certificates
@@ -112,6 +116,7 @@ def _foreign(cluster):
 
 _LIVE = f"broker 4 at {_FOURTH} holds replicas, but is not in the inventory"
 _DOWN = "broker 4 is down and holds replicas, but is not in the inventory"
+_FOREIGN = "do not have that cluster's ID"
 _GONE = "kafka3: was removed and revoked"
 _PLAIN = {
     "site": (0, ""), "unlock": (0, _STARTS), "renewal": (0, f"{_RENEWS}3"),
@@ -149,7 +154,7 @@ _TABLE = {
         "status": ("host.revoked", "remove it from the inventory"),
     },
     _foreign: {
-        "site": (1, "no host of this inventory"),
+        "site": (1, _FOREIGN),
         "status": ("folder.foreign", "its own common_cluster"),
     },
 }  # fmt: skip
@@ -202,14 +207,8 @@ def test_each_command_treats_each_class_of_host(cluster, run, prepare, command):
 @pytest.mark.parametrize(
     ("prepare", "words", "reason"),
     [
-        (_revoked, ["whole site"], _GONE),
-        (_foreign, ["whole site"], "no host of this inventory"),
+        (_foreign, ["whole site"], _FOREIGN),
         (_revoked, ["renewal", "--data", "rotate=leaf"], _GONE),
-        (_revoked, ["try_keys"], _GONE),
-        (_revoked, ["rotate_volume_keys"], _GONE),
-        (_revoked, ["reencrypt_volumes"], _GONE),
-        (_revoked, ["restore_header"], _GONE),
-        (_revoked, ["patch_hosts"], _GONE),
         (_redeclared, ["renewal", "--data", "rotate=ca"], _GONE),
         (_revoked, ["unlock", "--data", f"custody_stale_confirm={CLUSTER}"], _GONE),
         (_revoked, ["unlock", "--data", f"volumes_snapshot_confirm={CLUSTER}"], _GONE),
@@ -218,6 +217,103 @@ def test_each_command_treats_each_class_of_host(cluster, run, prepare, command):
 def test_other_runs_are_refused_too(cluster, run, prepare, words, reason):
     prepare(cluster)
     ended(run(*words), 1, reason, "Nothing was changed")
+
+
+_REFUSED = (1, _GONE, "Nothing was changed on any host")
+#: How each packaged deploy ends for a revoked host: its exit code and parts of its output.
+_DEPLOYS = {
+    "access": _REFUSED,
+    "adopt": _REFUSED,
+    "connectors": _REFUSED,
+    "ebs": _REFUSED,
+    "ebs_reencrypt": _REFUSED,
+    "erase_volumes": (1, "nothing is erased without"),  # it goes on, and sends no key
+    "heap_dump": _REFUSED,
+    "migrate_to_kraft": _REFUSED,
+    "move_partitions": _REFUSED,
+    "patch_hosts": _REFUSED,
+    "prove": _REFUSED,
+    "reencrypt_volumes": _REFUSED,
+    "restore_header": _REFUSED,
+    "rotate_certs": (1, f"not renewed: @fake/{_GONE}"),
+    "rotate_volume_keys": _REFUSED,
+    "site": _REFUSED,
+    "try_keys": _REFUSED,
+    "unlock": _REFUSED,
+    "verify": (1, "Report: "),  # it sends no secret; recorded hosts leave its checks unknown
+}
+
+
+def test_table_has_every_packaged_deploy():
+    assert _DEPLOYS.keys() == {path.stem for path in list_packaged_deploys().values()}
+
+
+@pytest.mark.parametrize("deploy", _DEPLOYS)
+def test_each_deploy_treats_a_revoked_host(cluster, pyinfra, tmp_path, deploy):
+    """`site` would admit a host that the folder itself has revoked."""
+    (_revoked if deploy == "site" else _redeclared)(cluster)
+    cluster.record()
+    options = ["-y"] if deploy in ("prove", "verify") else ["--dry"]
+    if deploy == "prove":
+        cluster.inventory.everywhere(evidence_allow_crashes=True)
+        options += ["--data", f"evidence_prove={CLUSTER}"]
+    if deploy == "migrate_to_kraft":
+        zookeepers = cluster.inventory.groups["zookeepers"]
+        controllers(101, 102, 103)(cluster.inventory)
+        cluster.inventory.groups["zookeepers"] = zookeepers
+        for _, data in cluster.inventory.groups["controllers"]:
+            data["fake_responses"] = {".probe_properties_file": answer({})}
+    cluster.inventory.everywhere(common_cluster=CLUSTER, evidence_dir=str(tmp_path / "evidence"))
+    ended(pyinfra(cluster.inventory, f"deploys/{deploy}.py", *options), *_DEPLOYS[deploy])
+
+
+@pytest.mark.parametrize("prepare", [_revoked, _redeclared])
+@pytest.mark.parametrize("imported", ["", "erase_volumes", "rotate_certs"])
+def test_operators_own_steps_reach_no_revoked_host(cluster, pyinfra, tmp_path, prepare, imported):
+    prepare(cluster)
+    cluster.record()
+    own = "from strongbox.runtime.deploy_startup import begin_deploy\nbegin_deploy()\n"
+    own += imported and f"from strongbox.deploys import {imported}"
+    (tmp_path / "own.py").write_text(own)
+    ended(pyinfra(cluster.inventory, str(tmp_path / "own.py"), "--dry"), *_REFUSED)
+
+
+def test_confirmation_of_a_stale_folder_only_opens_a_revoked_hosts_volumes(cluster, run):
+    _redeclared(cluster)
+    ended(run("connectors", "--data", f"custody_stale_confirm={CLUSTER}"), *_REFUSED)
+
+
+def test_revoked_broker_can_be_drained(cluster, run):
+    _redeclared(cluster)
+    result = run("move_partitions", "--data", "move_off=@fake/kafka3")
+    assert _GONE not in result.stderr and "could not query the brokers" in result.stderr
+
+
+def _report_cluster_id(cluster, cluster_id, **state):
+    for number in (1, 2, 3):
+        service = cluster.differences[f"kafka{number}"].setdefault("service", {})
+        service.update(state, cluster_id=cluster_id)
+
+
+def test_site_records_the_clusters_id_and_refuses_a_cluster_with_another(
+    cluster, run, pyinfra, tmp_path
+):
+    _report_cluster_id(cluster, "production")
+    ended(run("site"), 0)
+    assert not trust_anchor.read_list(cluster.anchor, "cluster", "id")
+    ended(pyinfra(cluster.inventory, str(tmp_path / "steps.py"), "-y"), 0)
+    assert trust_anchor.read_list(cluster.anchor, "cluster", "id") == {"production"}
+    _removed(cluster)
+    ended(run("site"), 0, _REVOKES)
+    _report_cluster_id(cluster, "staging")
+    ended(run("site"), 1, _FOREIGN, "Nothing was changed")
+    assert json.loads(run("status").stdout)["findings"][0]["id"] == "folder.foreign"
+
+
+def test_new_hosts_with_the_names_of_another_clusters_revoke_none_of_it(cluster, run):
+    _removed(cluster)
+    _report_cluster_id(cluster, "", running=False, enabled=False, has_data=False, askable=False)
+    ended(run("site"), 1, _FOREIGN, "Nothing was changed")
 
 
 def test_revoked_subject_gets_no_new_certificate_from_site(cluster, run):

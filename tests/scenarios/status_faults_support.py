@@ -236,7 +236,7 @@ FAULTS = {
         observe(standings=[Standing(Membership.REVOKED_ELSEWHERE, "", "kafka3")]), also_in=_CLASSES,
     ),
     "second inventory with the same name": Fault(
-        "folder.foreign", "warning", "no host of this inventory", ("strongbox revoke",),
+        "folder.foreign", "warning", "that cluster's ID", ("strongbox revoke",),
         observe(standings=[Standing(Membership.FOREIGN, "other1")]), also_in=_CLASSES,
     ),
     # These need disks.

@@ -199,14 +199,18 @@ def require_current_key_backups(
     _refuse_or_warn(volumes, [_compare_volumes(volumes, host.name), *others])
 
 
+def is_stale_folder_confirmed(cluster: str) -> bool:
+    # In group_data, the confirmation would hold for every clone and for good.
+    command_line = inventory.get_override_data()  # type: ignore[no-untyped-call]
+    return bool(command_line.get(CONFIRM) == cluster)
+
+
 def _refuse_or_warn(
     volumes: VolumesHost, results: list[_Comparison], harmless: Collection[_Newer] = ()
 ) -> None:
     """:param volumes: those of any host, for the cluster's name and custody."""
-    # In group_data, the confirmation would hold for every clone and for good.
-    command_line = inventory.get_override_data()  # type: ignore[no-untyped-call]
     lines = _list_evidence(results)
-    if command_line.get(CONFIRM) == volumes.cluster:
+    if is_stale_folder_confirmed(volumes.cluster):
         if lines:
             logger.warning("\n    ".join(["continuing from a folder that is out of date", *lines]))
     elif harmful := _list_evidence(results, harmless):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from lab.state import PROJECT
 from strongbox.roles.kafka import settings as kafka_settings
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.wiring._membership import (
@@ -58,7 +57,19 @@ def test_each_step_from_two_brokers_to_one_is_refused_as_unsupported(brokers, fa
     assert "shrinking to one broker is not supported" in kafka_settings.problems(hosts)[0]
 
 
-def test_example_unit_pulls_and_renews_also_if_that_fails():
-    unit = (PROJECT / "docs/examples/strongbox-renew.service").read_text()
-    (pull,) = (line for line in unit.splitlines() if line.startswith("ExecStartPre=-"))
-    assert pull.endswith("git pull --ff-only")  # a failed --autostash would leave conflicts
+@pytest.mark.parametrize(
+    ("is_broker", "evidence", "is_foreign"),
+    [
+        (True, {"anchored_id": "a", "cluster_ids": ["a"]}, False),
+        (False, {"anchored_id": "a", "cluster_ids": ["a"]}, False),
+        (True, {"anchored_id": "a", "cluster_ids": ["b"]}, True),
+        (True, {"anchored_id": "a", "cluster_ids": ["a", "b"]}, True),
+        (True, {"anchored_id": "a", "unused": ["kafka1.test"]}, True),
+        (True, {"anchored_id": "a"}, False),  # its volumes are locked
+        (True, {"cluster_ids": ["a"]}, False),  # the first run after an upgrade
+        (False, {"cluster_ids": ["a"]}, True),
+    ],
+)
+def test_common_host_name_does_not_make_it_the_same_cluster(is_broker, evidence, is_foreign):
+    classes = _classify(certified={"kafka1.test": is_broker, "other.test": True}, **evidence)
+    assert (classes["other.test"] is Membership.FOREIGN) == is_foreign

@@ -28,6 +28,7 @@ class ObservedBroker(ServiceState):
     """The observed state of a broker's systemd unit, configuration and log directories.
 
     :param broker_id: the ID in meta.properties; None if there is none.
+    :param cluster_id: the cluster's ID there; empty if there is none.
     :param internal_port: the configured port; None without a configuration.
     :param log_dirs: the configured log directories; empty without a configuration.
     :param with_partitions: the log directories that hold a partition.
@@ -54,6 +55,7 @@ class ObservedBroker(ServiceState):
     dynamic_problem: str = ""
     ports: Mapping[str, int] = field(default_factory=dict)
     resources: Resources | None = None
+    cluster_id: str = ""
 
 
 def probe_broker(
@@ -74,11 +76,9 @@ def probe_broker(
     configured = re.findall(r"^log[.]dirs=(.*)$", text, re.MULTILINE)
     log_dirs = [path for item in configured for path in item.split(",") if path]
     meta_files = [Path(path, "meta.properties") for path in log_dirs or declared_dirs]
-    ids = re.findall(
-        r"^(?:broker|node)[.]id=(\d+)$",
-        "\n".join(map(read_text_or_empty, meta_files)),
-        re.MULTILINE,
-    )
+    meta = "\n".join(map(read_text_or_empty, meta_files))
+    ids = re.findall(r"^(?:broker|node)[.]id=(\d+)$", meta, re.MULTILINE)
+    cluster_ids = re.findall(r"^cluster[.]id=(\S+)$", meta, re.MULTILINE)
     ports = parse_listener_ports(config_lines)
     unit_fields = read_common_service_state(unit, declared_dirs, stores)
     names = {line.partition("=")[0] for line in config_lines}
@@ -97,6 +97,7 @@ def probe_broker(
         dynamic=dynamic,
         dynamic_problem=problem,
         broker_id=int(ids[0]) if ids else None,
+        cluster_id=cluster_ids[0] if cluster_ids else "",
         internal_port=ports.get("INTERNAL"),
         ports=ports,
         resources=read_resources(),

@@ -30,6 +30,7 @@ line:
     unused-keys/NAME    KEY     a connector's new signing key, until its configuration names it
     salts/scram         HEX     a random value that is part of the salt of each SCRAM password
     converted/ca        TEXT    the conversion of an older directory: see `anchor_conversions`
+    cluster/id          ID      Kafka's cluster ID: see `wiring._cluster_id`
     origin/NAME         TEXT    how the cluster began: see `wiring._readiness._cluster_origin`
 """
 

@@ -157,9 +157,9 @@ def _can_serve_as_proof(backup: KeyBackupMetadata, pin: Pin, listed: HeaderBacku
     return listed.read() is None or is_backup_trusted(backup, pin, listed)
 
 
-def _is_backup_of_disk(executor: KeyExecutor, found: LuksHeader) -> bool:
+def _is_backup_of_disk(executor: KeyExecutor, found: LuksHeader, is_revoked: bool) -> bool:
     """Return whether the newest header backup has the disk's volume key, by the disk's header or
-    else by decrypting the start of its data.
+    else by decrypting the start of its data. That takes the key, which a revoked host must not get.
     """
     volume, pin = executor.volume, _get_pin(executor.volume, found)
     backup_metadata = _find_newest_backup(volume, executor.records)
@@ -174,6 +174,8 @@ def _is_backup_of_disk(executor: KeyExecutor, found: LuksHeader) -> bool:
             return False
         if found.metadata:
             return not has_other_volume_key(found.metadata, pin_of(backup.metadata))
+        if is_revoked:
+            raise OperatorError("that takes its key, and the host is revoked")
         key = unwrap_key_of_backup(executor, backup)
     except (CustodyError, OperatorError, HeaderMismatchError) as error:
         executor.warn(f"{backup_metadata.path} was not compared with the disk: {error}")
@@ -212,6 +214,7 @@ def crypto_erase_volume(
     log: ErasureLog | None = None,
     *,
     announce: Callable[[bool], None] = lambda _: None,
+    is_revoked: bool = False,
 ) -> str:
     """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
     operator.
@@ -223,6 +226,7 @@ def crypto_erase_volume(
         have.
     :param log: the records of earlier runs.
     :param announce: called before the first change, with whether the key backups are kept.
+    :param is_revoked: the host must get no key.
     """
     volume, context = executor.volume, executor.volume.make_encryption_context(BACKUP)
     header = fetch_luks_header(executor.runner, volume)
@@ -231,7 +235,9 @@ def crypto_erase_volume(
         find_volume_to_erase(confirm, {volume: header}, log.list_unfinished() if log else ())
     device, digest, serial = volume.device, header.digest, header.serial
     are_its_keys = do_keys_belong_to_disk(volume, header, executor.records)
-    if are_its_keys is None and (volume.confirmed or _is_backup_of_disk(executor, header)):
+    if are_its_keys is None and (
+        volume.confirmed or _is_backup_of_disk(executor, header, is_revoked)
+    ):
         are_its_keys = True
     listed = get_header_list(volume, executor.records)
     listed.read()  # a damaged list must not stop the run halfway

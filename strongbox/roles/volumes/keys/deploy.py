@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
@@ -147,9 +147,11 @@ def run_key_recovery_drills(hosts: Hosts) -> None:
         )
 
 
-def erase_volume(hosts: Hosts) -> None:
+def erase_volume(hosts: Hosts, revoked: Collection[str]) -> None:
     """Irreversibly crypto-erase the volume in ``volumes_erase_confirm``, remove its boot entries,
     and store the erasure record. Call this on every host.
+
+    :param revoked: the hosts that must get no key.
     """
     this_host = hosts[host.name]
     if this_host.settings.decommission:
@@ -164,7 +166,12 @@ def erase_volume(hosts: Hosts) -> None:
         return
     if host.data.get("volumes_header_confirm"):  # ignoring it would keep the key backups
         require_on_command_line("volumes_header_confirm")
-    erase_luks_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
+    erase_luks_volume(
+        name=f"Keys: erase {volume.name}",
+        volume=volume,
+        keys=this_host,
+        is_revoked=host.name in revoked,
+    )
     remove_boot_entries(name="Volumes: remove boot entries", volume=volume, keys=this_host)
     if this_host.settings.decommission:
         remove_boot_unlock()

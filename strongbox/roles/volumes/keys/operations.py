@@ -323,7 +323,7 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
 
 @operation()
-def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
+def erase_luks_volume(volume: LuksVolume, keys: VolumesHost, is_revoked: bool = False) -> Commands:
     """Crypto-erase a volume irreversibly, delete its key backups, and begin the erasure record."""
     log = keys.erasure_log
 
@@ -356,7 +356,9 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
     def act(executor: KeyExecutor) -> Iterable[str]:
         confirm = keys.settings.erase_confirm
-        yield crypto_erase.crypto_erase_volume(executor, confirm, log, announce=begin_record)
+        yield crypto_erase.crypto_erase_volume(
+            executor, confirm, log, announce=begin_record, is_revoked=is_revoked
+        )
 
     step = "erase the LUKS header with all keyslots"
     if are_its_keys is not False:

@@ -75,8 +75,9 @@ class Erasure:
             build_unfinished_record(self.keys, self.header, self.declare(), False), **changes
         )
 
-    def erase(self, confirm=""):
-        return crypto_erase.crypto_erase_volume(self.volume.make_executor(), confirm, self.log)
+    def erase(self, confirm="", **options):
+        executor = self.volume.make_executor()
+        return crypto_erase.crypto_erase_volume(executor, confirm, self.log, **options)
 
 
 @pytest.fixture(scope="module")
@@ -167,6 +168,14 @@ def test_key_backups_are_deleted_only_with_their_own_disk(disk, change, circumst
     assert outcome in disk.erase("sim")
     assert disk.has_backups is (outcome != "are deleted")
     assert disk.erased == [("sim",) if disk.has_backups else ("sim", UUID)]
+
+
+def test_revoked_host_is_erased_without_getting_a_key(disk, monkeypatch):
+    disk.change(GONE)
+    disk.decrypts = True
+    monkeypatch.setattr(crypto_erase, "unwrap_key_of_backup", pytest.fail)
+    assert "may be another disk's" in disk.erase("sim", is_revoked=True)
+    assert disk.erased == [("sim",)]
 
 
 def test_pin_or_identical_header_proves_whose_the_backups_are_unless_one_is_newer(disk):
