@@ -123,7 +123,7 @@ class RenewalTimer:
             for name, text in units.items():
                 Path(folder, name).write_text(text)
             paths = [str(Path(folder, name)) for name in units]
-            _run_as_root(["install", "-m", "644", *paths, str(_UNITS)])
+            _run_as_root(["install", "-D", "-m", "644", "-t", str(_UNITS), *paths])
         _run_as_root(["systemctl", "daemon-reload"])
         _run_as_root(["systemctl", "enable", "--now", f"{self.name}.timer"])
 

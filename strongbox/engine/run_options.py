@@ -27,6 +27,7 @@ class RunOptions:
 
     ``absent`` are the hosts that are down and left out. ``deploys`` are those that it runs.
     ``after_locking`` is called once, however the deploy begins, and may refuse the run.
+    ``before_fingerprint`` gets the name of a locked host before its prompt, and may refuse too.
     ``inventory`` is its path, which the hosts' greenlets cannot get from click.
     ``is_essential`` holds if it does for all its deploys: see `DeployNeeds`.
     """
@@ -36,6 +37,7 @@ class RunOptions:
     json: bool = False
     deploys: tuple[DeployNeeds, ...] = ()
     after_locking: Callable[[], None] = lambda: None
+    before_fingerprint: Callable[[str], None] = lambda _: None
     inventory: str = field(default_factory=_read_inventory_argument)
     is_essential: bool = False
     yes: bool = False

@@ -19,6 +19,7 @@ from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
+from strongbox.roles.volumes.unlock_precheck import load_key_holders
 from strongbox.runtime._membership_steps import refuse_revoked_hosts
 from strongbox.wiring._phases.migration_status import (
     prefetch_migration_phases,
@@ -74,6 +75,13 @@ def announce_or_refuse_skipping(cluster: Cluster) -> None:
             )
     logger.warning(f"skipped, and counted as down: {skipped}")
     add_next_step(format_catch_up_step(cluster, deploys, is_essential_run()))
+
+
+def require_identity_to_unlock(cluster: Cluster, name: str) -> None:
+    """Refuse an unlock that lacks its age identity, for a host that says it is locked."""
+    if any(deploy.name == "unlock" for deploy in run_options.get_run_options().deploys):
+        context = get_host_context(cluster, name)
+        load_key_holders(context.volumes, context.node.custody)
 
 
 def _has_broker_unit(name: str) -> bool:

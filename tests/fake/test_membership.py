@@ -301,7 +301,7 @@ def test_site_records_the_clusters_id_and_refuses_a_cluster_with_another(
     _report_cluster_id(cluster, "production")
     ended(run("site"), 0)
     assert not trust_anchor.read_list(cluster.anchor, "cluster", "id")
-    ended(pyinfra(cluster.inventory, str(tmp_path / "steps.py"), "-y"), 0)
+    ended(pyinfra(cluster.inventory, str(tmp_path / "steps.py"), "-y"), 0, "strongbox schedule")
     assert trust_anchor.read_list(cluster.anchor, "cluster", "id") == {"production"}
     _removed(cluster)
     ended(run("site"), 0, _REVOKES)

@@ -22,9 +22,9 @@ def unlock(inventory, pyinfra, tmp_path):
     create_age_identity(tmp_path / "other.age")
     wrapped = replace(TOKEN.wrapped, key_id=compute_recipients_digest([recipient]))
     keys = replace(KEYS, tokens=(replace(TOKEN, wrapped=wrapped),))
-    units = {f"/etc/systemd/system/{it}.service": PathState(PathKind.FILE) for it in ("kafka",)}
+    units = {"/etc/systemd/system/kafka.service": PathState(PathKind.FILE)}
 
-    def run(*options, disk=CLOSED, **custody):
+    def run(*options, disk=CLOSED, deploy="deploys/unlock.py", **custody):
         disk = replace(disk, luks=replace(disk.luks, keys=keys))
         inventory.everywhere(
             common_cluster="payments", custody_recipients=[recipient], fake_responses=STOPPED,
@@ -40,7 +40,7 @@ def unlock(inventory, pyinfra, tmp_path):
             },
         )  # fmt: skip
         stale = ("--data", "custody_stale_confirm=payments")  # the folder has no key backups
-        return pyinfra(inventory, "deploys/unlock.py", *stale, *options)
+        return pyinfra(inventory, deploy, *stale, *options)
 
     return run
 
@@ -57,6 +57,16 @@ def unlock(inventory, pyinfra, tmp_path):
 def test_unusable_identity_is_found_before_the_plan(unlock, custody, reason):
     output = ended(unlock(**custody), 1, "no volume was unlocked", reason, "recovery key")
     assert _ASKED not in output
+
+
+def test_missing_identity_is_found_before_a_fingerprint_is_asked(unlock, tmp_path):
+    deploy = tmp_path / "ask.py"
+    deploy.write_text(
+        "from strongbox.deploys import unlock\n"
+        "from strongbox.engine.run_options import get_run_options\n"
+        "get_run_options().before_fingerprint('@fake/kafka1')"
+    )
+    ended(unlock(deploy=str(deploy), identity_file="{}/lost.age"), 1, "lost.age", "recovery key")
 
 
 def test_identity_is_needed_only_for_a_locked_volume(unlock):

@@ -30,7 +30,8 @@ __all__ = ["in_lab", "kmip", "openbao"]
 HOST, FQDN = "kafka1", "kafka1.lab.test"
 DEVICE, VOLUME = f"{DISK}main", f"{FQDN}/main"
 ALIAS, RECORD = "kafka.lab.test", "cat /etc/strongbox/deployed-commit"
-UNLOCK, ISSUE, LOGIN = "strongbox run unlock", "cat /etc/issue.d/*", "bash -lic true </dev/null"
+UNLOCK, ISSUE = "strongbox run unlock", "cat /etc/issue.d/strongbox-locked.issue"
+LOGIN = "bash -lic true </dev/null"
 
 
 def _disk_image(cluster):
@@ -110,8 +111,6 @@ def test_outdated_clone_unlocks_but_does_not_deploy(cluster):
     assert UNLOCK in cluster.ssh(HOST, LOGIN)
     start = "! systemctl start kafka && journalctl --sync && journalctl -b -u kafka -p emerg"
     assert UNLOCK in cluster.ssh(HOST, start)
-    missing = cluster.refused("unlock", "--dry", custody_identity_file="lost.age")
-    assert "lost.age" in missing and "recovery key" in missing
     with team.in_clone(cluster, "colleague"):
         assert "this folder is out of date" in cluster.deploy("unlock")
         assert "which this branch does not have" in cluster.refused("site")

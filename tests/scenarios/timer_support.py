@@ -53,7 +53,7 @@ class OperatorMachine(Nspawn):
             "--console=read-only", "--private-network", "--link-journal=no",
             f"--directory={root}", f"--machine={self._machine(self.host)}",
             *(f"--bind-ro={path}" for path in shared), f"--bind={lab.folder}",
-            f"--bind-ro={network.namespace_path(lab)}", f"--inaccessible={lab.passphrase}",
+            f"--bind-ro={network.namespace_path(lab)}", f"--bind-ro=/dev/null:{lab.passphrase}",
             "systemd.unit=basic.target", "systemd.firstboot=off",
             *(f"systemd.setenv={name}={value}" for name, value in self.variables.items()),
         )  # fmt: skip

@@ -105,13 +105,14 @@ def install_locked_notice(volumes: VolumesHost, service: str | None = None) -> N
 def _install(files: Sequence[ManagedDirectory | ManagedFile], links: Mapping[str, str]) -> Commands:
     states = get_path_states([*links])
     missing = [link for link in links if states[link].kind is not PathKind.LINK]
+    for link in missing:  # planning ends at the first command
+        report_change(f"{link}: link to {links[link]}")
     reload = "systemctl daemon-reload"
     yield from ensure_files_and_folders._inner(wanted=files, after=[] if missing else [reload])
     if not missing:
         return
     commands = ["umask 022"]
     for link in missing:
-        report_change(f"{link}: link to {links[link]}")
         commands.append(shlex.join(["mkdir", "-p", str(PurePosixPath(link).parent)]))
         commands.append(shlex.join(["ln", "-sfT", links[link], link]))
     yield StringCommand(" && ".join([*commands, reload]))

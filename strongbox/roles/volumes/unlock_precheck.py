@@ -19,20 +19,23 @@ def require_age_identity(volumes: VolumesHost, settings: CustodySettings) -> Non
 
     No key is unwrapped, and no key service is contacted.
     """
+    if keys := _list_keys_to_unwrap(volumes):
+        holders = load_key_holders(volumes, settings)
+        # A key that was wrapped for former recipients may open with an identity that is not listed.
+        if not holders and all(map(volumes.custody().is_current, keys)):
+            raise _make_error(
+                "the age identity is not in custody_recipients: use that of a listed recipient"
+            )
+
+
+def load_key_holders(volumes: VolumesHost, settings: CustodySettings) -> tuple[str, ...]:
+    """Return as whom the operator would unlock, or refuse the run if the identity is missing."""
     if settings.identity_command and get_run_options().dry:  # the command may prompt
-        return
-    if not (keys := _list_keys_to_unwrap(volumes)):
-        return
-    custody = volumes.custody()
+        return volumes.custody().holders()
     try:
-        holders = custody.opened_as()
+        return volumes.custody().opened_as()
     except CustodyError as error:
         raise _make_error(str(error)) from None
-    # A key that was wrapped for former recipients may open with an identity that is not listed.
-    if not holders and all(map(custody.is_current, keys)):
-        raise _make_error(
-            "the age identity is not in custody_recipients: use that of a listed recipient"
-        )
 
 
 def _list_keys_to_unwrap(volumes: VolumesHost) -> list[WrappedKey]:
