@@ -29,6 +29,7 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.roles.tls.renewal_schedule import note_renewal_attempt
 from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.roles.tls.revocation_sync import (
     remove_crls_of_former_cas,
@@ -69,6 +70,7 @@ def rotate_certs() -> None:
     """Renew certificates or rotate CAs. Every host goes through the stages below."""
     # 1. Lock, and check the hosts.
     cluster = begin_deploy()
+    note_renewal_attempt()
     context = get_host_context(cluster, host.name)
     hosts = build_rotation_hosts(cluster)
     is_routine_renewal = is_essential_run()  # see NEEDS

@@ -35,8 +35,9 @@ from strongbox.roles.volumes.keys.snapshot_restore import (
 )
 from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.roles.volumes.plan import format_wipe_option
+from strongbox.roles.volumes.unlock_precheck import require_age_identity
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime._membership_steps import check_members_for_unlock, find_drained_brokers
+from strongbox.runtime._membership_steps import find_drained_brokers
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services._awaited_services import require_services_checked
 from strongbox.services.restored_metadata import keep_newest_metadata
@@ -57,12 +58,11 @@ def unlock(*, reports_missed_work: bool = True) -> None:
     - Its SSH host key is known (`runtime.preflight`, before pyinfra connects).
     - If its TPM is enrolled, it proves that key (`engine.host_identity`, in `begin_deploy`).
     - The folder has the hosts' current key backups (`wiring.prechecks.stale_folder`, there too).
-    - It is not revoked (`check_members_for_unlock`).
+    - It is not revoked (`runtime._membership_steps`, there too).
     - Its LUKS headers are authentic (`roles.volumes.keys.header_authentication`, when unlocking).
     """
     cluster = begin_deploy()
     context = get_host_context(cluster, host.name)
-    check_members_for_unlock(cluster)
     if are_disks_restored(context.volumes):
         _open_restored_disks(context)
         return
@@ -138,6 +138,7 @@ def _unlock_volumes(context: HostContext, drained: Collection[str]) -> None:
     all_volumes = context.volumes_of_all_hosts
     is_erased = host.name in drained and has_volume_to_set_up(host.name, all_volumes)
     if not is_erased:
+        require_age_identity(context.volumes, context.node.custody)
         volumes.unlock_volumes(context.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
 

@@ -48,7 +48,7 @@ from strongbox.runtime import (
 )
 from strongbox.runtime._empty_options import refuse_empty_options
 from strongbox.runtime.command_form import follow_command_line
-from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
+from strongbox.runtime.deploy_startup import announce_or_refuse_skipping, require_identity_to_unlock
 from strongbox.runtime.host_selection import validate_selection
 from strongbox.runtime.process_secrets import (
     disable_core_dumps,
@@ -383,6 +383,7 @@ def _store_cluster_and_options(
         absent=cluster.excluded_down_hosts,
         deploys=tuple(deploys),
         after_locking=partial(announce_or_refuse_skipping, cluster),
+        before_fingerprint=partial(require_identity_to_unlock, cluster),
         is_essential=is_essential,
         yes=bool(params.get("yes")),
     )

@@ -711,7 +711,7 @@ def _assess_renewal(pipeline_problems: Sequence[str] | None) -> Item:
         return _conclude(item, pipeline_problems, [])
     steps: list[Step] = [
         Command("strongbox new . --ci github"),
-        "Or use `--ci gitlab`. If you use the systemd timer of `strongbox help certificates` "
+        "Or use `--ci gitlab`. If you use the timer of `strongbox schedule` "
         "instead, accept this item with the name of its machine.",
     ]
     return _conclude(item, ["the folder has no CI pipeline"], steps)
