@@ -30,12 +30,26 @@ from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
 from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError, signing_key_id
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
-_ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
+# For readers too, as Kafka Streams writes what they decrypt to its internal topics.
+_GUARD = {"interceptor.classes": "strongbox.messages.PlaintextGuard"}
+_ENCRYPT = {
+    "value.serializer": "strongbox.messages.EncryptingSerializer",
+    # Kafka's default, and a check for applications that set their own interceptors.
+    "metric.reporters": (
+        "org.apache.kafka.common.metrics.JmxReporter,strongbox.messages.PlaintextGuardCheck"
+    ),
+}
 _DECRYPT = {
     "value.deserializer": "strongbox.messages.DecryptingDeserializer",
     # Auto-commit would commit records that are still waiting for their decryption key.
     "enable.auto.commit": "false",
 }
+
+
+def build_java_properties(place: str, *, writes: bool, reads: bool) -> dict[str, str]:
+    """Return the Java client properties for encryption, in a bundle installed in `place`."""
+    settings_file = {"strongbox.settings.file": f"{_validate_bundle_location(place)}/{MESSAGES}"}
+    return settings_file | _GUARD | (_ENCRYPT if writes else {}) | (_DECRYPT if reads else {})
 
 
 class ApplicationEncryption:
@@ -85,8 +99,7 @@ class ApplicationEncryption:
         """
         if not (self.writes or self.reads):
             return {}
-        java = {"strongbox.settings.file": f"{_validate_bundle_location(place)}/{MESSAGES}"}
-        java |= (_ENCRYPT if self.writes else {}) | (_DECRYPT if self.reads else {})
+        java = build_java_properties(place, writes=bool(self.writes), reads=bool(self.reads))
         extra_files = {
             JAVA_MESSAGES: remove_compression_property(bundle[JAVA])
             + render_java_properties((), java),

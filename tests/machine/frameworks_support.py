@@ -36,6 +36,7 @@ def class_path(tmp_path_factory):
         "javac", "-proc:none", "-encoding", "UTF-8", "-d", folder, "-cp", path,
         "-sourcepath", LIBRARY / "messages/src/main/java",
         *PROGRAMS.glob("*.java"), *LIBRARY.glob("age/src/main/**/*.java"),
-        *LIBRARY.glob("messages/src/main/**/Vault.java"), cwd=folder,
+        *LIBRARY.glob("messages/src/main/**/Vault.java"),
+        *LIBRARY.glob("messages/src/main/**/PlaintextGuardCheck.java"), cwd=folder,
     )  # fmt: skip
     return path

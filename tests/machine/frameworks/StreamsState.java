@@ -8,6 +8,7 @@ import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.springframework.kafka.support.serializer.JsonSerde;
 import strongbox.messages.EncryptingSerde;
+import strongbox.messages.PlaintextGuard;
 
 /** Aggregates into a RocksDB store, which a second instance restores from the changelog. */
 public class StreamsState {
@@ -30,6 +31,7 @@ public class StreamsState {
                         "group.instance.id", "one", // the second takes over without a timeout
                         "state.dir", stateDirectory,
                         "statestore.cache.max.bytes", 0,
+                        "interceptor.classes", PlaintextGuard.class.getName(),
                         "default.key.serde", Serdes.StringSerde.class,
                         "default.value.serde", EncryptingSerde.class,
                         "default.deserialization.exception.handler",

@@ -222,6 +222,11 @@ def test_java_properties_configure_the_encrypting_and_decrypting_serdes(site):
     assert "import=file:/etc/billing/client-messages-spring.properties:" in spring.splitlines()[0]
     assert "consumer.value-deserializer=strongbox.messages.DecryptingDeserializer\n" in spring
     assert "enable.auto.commit=false\n" in decrypts
+    for text in (encrypts, decrypts, spring):
+        assert "interceptor.classes=strongbox.messages.PlaintextGuard\n" in text
+    assert "JmxReporter,strongbox.messages.PlaintextGuardCheck\n" in encrypts
+    assert "metric.reporters" not in decrypts
+    assert "strongbox.messages" not in site.bundle("payments", "client.properties").read_text()
 
 
 def test_client_without_encrypted_topics_gets_no_encryption_files(site):

@@ -2,6 +2,7 @@ package strongbox.messages;
 
 import java.security.interfaces.ECPublicKey;
 import java.time.LocalDate;
+import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -29,6 +30,11 @@ final class Declaration {
         headers =
                 Objects.requireNonNullElse(
                         unlessOverridden(settings.topicHeaders), settings.headers);
+    }
+
+    /** Whether {@code strongbox.clear.until} allows plaintext today. */
+    boolean acceptsPlaintext() {
+        return clearUntil != null && !LocalDate.now(ZoneOffset.UTC).isAfter(clearUntil);
     }
 
     /** Names the setting whose absence, or value {@code none}, leaves the topic without keys. */

@@ -4,7 +4,6 @@ import static strongbox.messages.PropertyNames.DESERIALIZER;
 
 import java.nio.ByteBuffer;
 import java.util.Map;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 import org.apache.kafka.common.ClusterResource;
 import org.apache.kafka.common.ClusterResourceListener;
@@ -12,8 +11,6 @@ import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.Deserializer;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
  * Decrypts record values and passes them to an inner deserializer, by default one for byte arrays.
@@ -29,15 +26,17 @@ import org.slf4j.LoggerFactory;
  * record headers that {@code strongbox.headers} lists: some deserializers choose a class by a
  * header, and brokers can change headers. Its exceptions lose their text, which may quote the
  * message.
+ *
+ * <p>To pass it to a consumer as an object, first call {@link #configure} with all of that
+ * consumer's properties. Share consumers are refused.
  */
 public final class DecryptingDeserializer<T> implements Deserializer<T>, ClusterResourceListener {
-    private static final Logger LOG = LoggerFactory.getLogger(DecryptingDeserializer.class);
-
     private final Lifecycle lifecycle = new Lifecycle();
+    private final ThreadLocal<Boolean> isThreadChecked = new ThreadLocal<>();
     private final boolean createsInner;
     private volatile Deserializer<T> inner;
     private volatile Decryptor decryptor;
-    private volatile boolean autoCommits;
+    private volatile boolean mayAutoCommit;
 
     /** Creates a deserializer whose inner one is named by {@code strongbox.deserializer}. */
     public DecryptingDeserializer() {
@@ -50,9 +49,22 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
         createsInner = inner == null;
     }
 
+    /**
+     * Configures this deserializer with all properties of its consumer.
+     *
+     * @throws org.apache.kafka.common.config.ConfigException when a setting is invalid, or the
+     *     consumer could lose records.
+     */
     @Override
+    public void configure(Map<String, ?> properties, boolean isKey) {
+        InnerSerde.refuseKeys(isKey);
+        ConsumerSafety.requireSafeProperties(properties);
+        configureWithoutConsumer(properties, isKey);
+    }
+
+    /** Configures it for Kafka Streams and the console, which deserialize after their poll. */
     @SuppressWarnings("unchecked")
-    public synchronized void configure(Map<String, ?> properties, boolean isKey) {
+    synchronized void configureWithoutConsumer(Map<String, ?> properties, boolean isKey) {
         InnerSerde.refuseKeys(isKey);
         Decryptor configured = Decryptor.of(properties);
         if (createsInner && !lifecycle.isOpen()) {
@@ -67,13 +79,9 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
         }
         decryptor = configured;
         // Clients that share this object may differ, and any that auto-commits must be protected.
-        autoCommits = isAutoCommitting(properties) || autoCommits && lifecycle.isOpen();
+        mayAutoCommit =
+                ConsumerSafety.mayAutoCommit(properties) || mayAutoCommit && lifecycle.isOpen();
         lifecycle.open();
-    }
-
-    private static boolean isAutoCommitting(Map<String, ?> properties) {
-        String setting = String.valueOf(properties.get("enable.auto.commit"));
-        return properties.get("group.id") != null && !setting.strip().equalsIgnoreCase("false");
     }
 
     @Override
@@ -118,39 +126,21 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
         return value;
     }
 
-    /**
-     * Decrypts a value. With auto-commit, it blocks forever instead of throwing
-     * {@link StoppedError}.
-     *
-     * <p>The error leaves the consumer after it has advanced in other partitions, so auto-commit
-     * would commit records that were never delivered.
-     */
+    /** Decrypts a value. A consumer that may auto-commit blocks in place of a StoppedError. */
     private byte[] decrypt(byte[] data, int from, int length, String topic) {
         InnerSerde.requireConfigured(decryptor, this);
+        if (isThreadChecked.get() == null) {
+            ConsumerSafety.refuseShareConsumer();
+            PlaintextGuard.requireInStreamsThread();
+            isThreadChecked.set(true);
+        }
         try {
             return decryptor.decrypt(data, from, length, topic, lifecycle.waiter());
         } catch (StoppedError e) {
-            if (autoCommits) {
-                blockForever(e);
+            if (mayAutoCommit && Callers.isConsumer()) {
+                ConsumerSafety.blockForever(e);
             }
             throw e;
-        }
-    }
-
-    private static void blockForever(StoppedError cause) {
-        String message =
-                cause.getMessage()
-                        + ". Now this consumer blocks until its process is killed, because closing "
-                        + "it would auto-commit records that were never delivered: set "
-                        + "enable.auto.commit=false to get an error instead";
-        if (LOG.isErrorEnabled()) {
-            LOG.error("{}", message);
-        } else { // as without an SLF4J binding
-            System.err.println(message);
-        }
-        while (true) {
-            LockSupport.park();
-            Thread.interrupted(); // or it would not park again
         }
     }
 

@@ -37,6 +37,8 @@ public final class Decryptor {
     private static final int MAX_HEADER_NAME = 64;
     private static final InstanceCache<Decryptor> INSTANCES = new InstanceCache<>(Decryptor::new);
 
+    private static volatile boolean hasDecrypted;
+
     private final Settings settings;
     private final Clock clock;
     private final Map<String, Custodian> providers;
@@ -163,6 +165,11 @@ public final class Decryptor {
         return counts;
     }
 
+    /** Whether this process has begun to decrypt any topic, and so may hold its plaintext. */
+    static boolean hasDecrypted() {
+        return hasDecrypted;
+    }
+
     private Declaration declarationOf(String topic) {
         return new Declaration(settings, settings.renamed.getOrDefault(topic, topic));
     }
@@ -179,6 +186,7 @@ public final class Decryptor {
         config.origin = TopicNames.quotable(origin);
         config.skipped = settings.skipped;
         config.providers = providers;
+        hasDecrypted = true;
         return new TopicDecryptor(config, clock);
     }
 }

@@ -15,7 +15,8 @@ import org.apache.kafka.common.serialization.Serializer;
  * builder.stream("orders", Consumed.with(Serdes.String(), amounts));
  * }</pre>
  *
- * <p>Without a key it waits for one, as Streams' error handlers might skip the record.
+ * <p>Without a key it waits for one, as Streams' error handlers might skip the record. The
+ * application needs {@link PlaintextGuard}, which its bundle's properties name.
  */
 public final class EncryptingSerde<T> implements Serde<T> {
     private final EncryptingSerializer<T> serializer;
@@ -44,7 +45,7 @@ public final class EncryptingSerde<T> implements Serde<T> {
     @Override
     public void configure(Map<String, ?> properties, boolean isKey) {
         serializer.configure(properties, isKey);
-        deserializer.configure(properties, isKey);
+        deserializer.configureWithoutConsumer(properties, isKey);
     }
 
     @Override

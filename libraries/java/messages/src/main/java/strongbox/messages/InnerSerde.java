@@ -62,7 +62,7 @@ final class InnerSerde {
         if (state == null) {
             throw new ConfigException(
                     instance.getClass().getSimpleName()
-                            + " has no settings: call configure() with the strongbox.* properties "
+                            + " has no settings: call configure() with the client's properties "
                             + "on an instance that you create with new");
         }
     }

@@ -95,16 +95,27 @@ final class SessionHeader {
                     "the record is damaged, or has a newer format than version 1: upgrade "
                             + "kafka-strongbox-messages");
         }
-        int headerLength =
-                length < SALT_AT
-                        ? length
-                        : (value[from + LENGTH_AT] & 0xFF) << 8
-                                | value[from + LENGTH_AT + 1] & 0xFF;
+        int headerLength = length < SALT_AT ? length : readHeaderLength(value, from);
         if (headerLength + NONCE + TAG > length) {
             throw new Refusal(
                     "malformed", "the record's value is truncated, and cannot be decrypted");
         }
         return Arrays.copyOfRange(value, from, from + headerLength);
+    }
+
+    /** Whether an encrypted message begins at this index, by its magic and its length. */
+    static boolean beginsAt(byte[] value, int from) {
+        int length = value.length - from;
+        if (length < SALT_AT || !startsWith(value, from, length, MAGIC.length)) {
+            return false;
+        }
+        int headerLength = readHeaderLength(value, from);
+        return headerLength > SALT_AT + SALT + COMMITMENT + SIGNATURE
+                && headerLength + NONCE + TAG <= length;
+    }
+
+    private static int readHeaderLength(byte[] value, int from) {
+        return (value[from + LENGTH_AT] & 0xFF) << 8 | value[from + LENGTH_AT + 1] & 0xFF;
     }
 
     private static boolean startsWith(byte[] value, int from, int length, int count) {

@@ -3,7 +3,7 @@ package strongbox.messages;
 /**
  * Thrown when work cannot continue although no record is at fault: a wait for the key service was
  * ended by a close, an interrupt or shutdown, the age identity is wrong, or a setting or a cipher
- * is missing.
+ * is missing. {@link PlaintextGuard} throws it in place of sending plaintext.
  *
  * <p>It is an Error, as handlers that skip bad records on an exception would skip good ones.
  * Afterwards, neither poll the consumer nor commit its position, which is ahead of the records that

@@ -3,8 +3,6 @@ package strongbox.messages;
 import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.security.interfaces.ECPublicKey;
-import java.time.LocalDate;
-import java.time.ZoneOffset;
 import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -163,8 +161,7 @@ final class TopicDecryptor {
     }
 
     private boolean acceptPlaintext() {
-        LocalDate until = config.declared.clearUntil;
-        if (until == null || LocalDate.now(ZoneOffset.UTC).isAfter(until)) {
+        if (!config.declared.acceptsPlaintext()) {
             return false;
         }
         long count = plaintextCount.incrementAndGet();
@@ -174,7 +171,7 @@ final class TopicDecryptor {
                             + "until {})",
                     config.topic,
                     count,
-                    until);
+                    config.declared.clearUntil);
         }
         return true;
     }

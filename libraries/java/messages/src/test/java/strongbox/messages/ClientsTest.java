@@ -164,35 +164,6 @@ class ClientsTest {
                 error.getMessage().endsWith("did you mean strongbox.domain?"), error.getMessage());
     }
 
-    /** After a deserializer error, close() would commit records that were never delivered. */
-    @Test
-    void autoCommittingConsumerBlocksInsteadOfThrowing() throws InterruptedException {
-        byte[] value = serialized("x");
-        properties.put("group.id", "billing");
-        Thread consumer = new Thread(() -> read(value, "unknown"));
-        consumer.setDaemon(true);
-        consumer.start();
-        for (int interrupts = 0; interrupts < 2; interrupts++) {
-            while (consumer.getState() != Thread.State.WAITING) {
-                assertTrue(consumer.isAlive());
-                Thread.sleep(1);
-            }
-            consumer.interrupt();
-        }
-        consumer.join(100);
-        assertTrue(consumer.isAlive());
-
-        properties.put("enable.auto.commit", false);
-        assertThrows(StoppedError.class, () -> read(value, "unknown"));
-    }
-
-    private void read(byte[] value, String topic) {
-        try (DecryptingDeserializer<String> deserializer = new DecryptingDeserializer<>()) {
-            deserializer.configure(properties, false);
-            deserializer.deserialize(topic, value);
-        }
-    }
-
     @Test
     void refusesToEncryptRecordKeys() {
         assertThrows(

@@ -96,8 +96,8 @@ class DeclarationsTest {
                         return seen;
                     }
                 };
-        try (Deserializer<List<String>> outer = new DecryptingDeserializer<>(names)) {
-            outer.configure(settings, false);
+        try (var outer = new DecryptingDeserializer<>(names)) {
+            outer.configureWithoutConsumer(settings, false);
             Headers headers = new RecordHeaders().add("kind", MESSAGE).add("tenant", MESSAGE);
             return outer.deserialize(topic, headers, value);
         }

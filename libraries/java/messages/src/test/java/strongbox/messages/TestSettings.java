@@ -23,6 +23,7 @@ final class TestSettings {
         settings.put("strongbox.domain", "production");
         settings.put("strongbox.keys.orders", "vault:transit/orders");
         settings.put("strongbox.writer", "payments");
+        settings.put("bootstrap.servers", "127.0.0.1:1");
         return settings;
     }
 }
