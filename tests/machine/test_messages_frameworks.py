@@ -156,7 +156,8 @@ def test_asyncio_clients_exchange_an_avro_record_and_a_tombstone(broker, folder,
 def test_examples_of_the_readmes_send_a_record_from_python_to_java(java, broker, folder):
     def example(language):
         readme = (LIBRARY.with_name(language) / "README.md").read_text()
-        code = re.search(f"(?s)```{language}\n(.*?)```", readme)[1]
+        call = {"python": ".produce(", "java": ".poll("}[language]
+        code = next(it for it in re.findall(f"(?s)```{language}\n(.*?)```", readme) if call in it)
         return code.replace('"orders"', '"shop-readme"').replace('"billing"', '"readme"')
 
     connection = f"bootstrap.servers={broker.address}\n"
