@@ -154,7 +154,7 @@ final class LogFlusher {
     }
 
     /** Returns the LogManager through its gauge, which holds a lambda, which holds the manager. */
-    private static Object findLogManager() throws ReflectiveOperationException {
+    static Object findLogManager() throws ReflectiveOperationException {
         for (var metric : KafkaYammerMetrics.defaultRegistry().allMetrics().entrySet()) {
             if (metric.getKey().getName().equals("OfflineLogDirectoryCount")) {
                 return readField(readField(metric.getValue(), "Supplier"), "LogManager");

@@ -34,7 +34,12 @@ public record LimitedCodec(Compression codec) implements Compression {
         if (type() == CompressionType.SNAPPY) {
             SnappyBlocks.check(input.slice());
         }
-        return CheckedRecords.open(input, magic, () -> decompress(input, magic, buffers));
+        return CheckedRecords.open(
+                input,
+                magic,
+                () ->
+                        DecompressedBatches.take(input)
+                                .orElseGet(() -> decompress(input, magic, buffers)));
     }
 
     private InputStream decompress(ByteBuffer input, byte magic, BufferSupplier buffers) {

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import filterfalse
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
@@ -32,6 +34,7 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.acl_declarations import describe_how_to_keep_acls
 from strongbox.roles.access.acl_format import _list_access_changes
+from strongbox.roles.access.encryption_rules import is_encryption_rule
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
 from strongbox.roles.access.host.reconcile import (
     AccessDiff,
@@ -96,11 +99,12 @@ def format_broker_query_remedy(name: str) -> str:
 
 
 def query_access_listing(of: Any, connection: ServerConnection) -> AccessListing:
-    """Return all ACLs, quotas and SCRAM users, queried from host *of*.
+    """Return all quotas, SCRAM users and ACLs but encryption rules, queried from host *of*.
 
     :raises HostCallError: if that host, or every broker, does not respond.
     """
-    return host_call(list_access, connection).within(_LIMIT_S).run_on(of)
+    listing = host_call(list_access, connection).within(_LIMIT_S).run_on(of)
+    return replace(listing, acls=frozenset(filterfalse(is_encryption_rule, listing.acls)))
 
 
 def make_access_change_call(
@@ -167,8 +171,9 @@ def sync_topics_acls_quotas(
         return
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
-    if diff.removed_acls and should_print_changes():
-        logger.info(describe_how_to_keep_acls(diff.removed_acls, declared))
+    removed_acls = [*filterfalse(is_encryption_rule, diff.removed_acls)]
+    if removed_acls and should_print_changes():
+        logger.info(describe_how_to_keep_acls(removed_acls, declared))
     if diff.changes:
         _report_changes(diff.pending)  # raises for a destructive one that was not approved
     if should_print_changes():

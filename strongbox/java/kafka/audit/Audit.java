@@ -214,7 +214,24 @@ final class Audit {
                                 failure.isEmpty())));
     }
 
-    /** Logs ACLs that were created or deleted, or whose deletion was refused. */
+    /** Logs that an authorized batch for an encrypted topic was refused. */
+    void logRefusedBatch(AuthorizableRequestContext context, String topic, String cause) {
+        var event =
+                new AccessEvent(
+                        context.principal().getName(),
+                        context.listenerName(),
+                        context.clientAddress().getHostAddress(),
+                        UsageTracker.truncate(context.clientId()),
+                        "",
+                        ApiKeys.PRODUCE.name,
+                        "WRITE",
+                        "TOPIC",
+                        UsageTracker.truncate(topic),
+                        false);
+        log.record(List.of(event, event.withResource("REFUSAL", cause)));
+    }
+
+    /** Logs ACLs that were created or deleted, or whose change was refused. */
     void logAclChanges(
             AuthorizableRequestContext context, Collection<AclBinding> acls, boolean allowed) {
         Set<AccessEvent> events = new LinkedHashSet<>();

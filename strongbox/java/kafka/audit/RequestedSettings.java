@@ -1,7 +1,6 @@
 package strongbox;
 
 import java.lang.ref.WeakReference;
-import java.lang.reflect.Field;
 import java.nio.ByteBuffer;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
@@ -18,7 +17,6 @@ import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.EnvelopeRequest;
-import org.apache.kafka.common.requests.RequestAndSize;
 import org.apache.kafka.common.requests.RequestHeader;
 
 /**
@@ -58,7 +56,7 @@ final class RequestedSettings {
             return Set.of();
         }
         try {
-            AbstractRequest request = getCurrentRequest();
+            AbstractRequest request = CurrentRequest.get();
             RequestedSettings settings = LAST.get();
             if (settings == null || settings.request.get() != request) {
                 settings = new RequestedSettings(request);
@@ -73,25 +71,10 @@ final class RequestedSettings {
         }
     }
 
-    /** Returns the request, which Kafka does not pass to an authorizer. */
-    private static AbstractRequest getCurrentRequest() throws ReflectiveOperationException {
-        Class<?> handler = Class.forName("kafka.server.KafkaRequestHandler$");
-        String field = "kafka$server$KafkaRequestHandler$$threadCurrentRequest";
-        Object request = ((ThreadLocal<?>) readField(handler, field, null)).get();
-        return ((RequestAndSize) readField(request.getClass(), "bodyAndSize", request)).request;
-    }
-
     private static Map<String, ConfigDef.ConfigKey> readKeys(String owner, String field)
             throws ReflectiveOperationException {
-        return ((ConfigDef) readField(Class.forName(owner), field, null)).configKeys();
-    }
-
-    /** Reads Kafka's internals by name, so that a release that moves them still starts. */
-    private static Object readField(Class<?> owner, String name, Object instance)
-            throws ReflectiveOperationException {
-        Field field = owner.getDeclaredField(name);
-        field.setAccessible(true);
-        return field.get(instance);
+        Object definition = CurrentRequest.openField(Class.forName(owner), field).get(null);
+        return ((ConfigDef) definition).configKeys();
     }
 
     /** Returns the request's content or, if a broker has forwarded it, that of the client's. */

@@ -191,11 +191,28 @@ final class UsageTracker {
         return authorizer.apply(context, actions);
     }
 
-    /** Audits the ACLs that a request creates, once they exist. Returns {@code results}. */
-    List<? extends CompletionStage<AclCreateResult>> auditCreatedAcls(
+    void auditRefusedBatch(AuthorizableRequestContext context, String topic, String cause) {
+        audit.logRefusedBatch(context, topic, cause);
+    }
+
+    /**
+     * Creates ACLs, and audits them once they exist. A request with a rule for an encrypted topic
+     * creates nothing, unless it is strongbox's.
+     */
+    List<? extends CompletionStage<AclCreateResult>> createAcls(
             AuthorizableRequestContext context,
             List<AclBinding> acls,
-            List<? extends CompletionStage<AclCreateResult>> results) {
+            BiFunction<
+                            AuthorizableRequestContext,
+                            List<AclBinding>,
+                            List<? extends CompletionStage<AclCreateResult>>>
+                    create) {
+        List<AclBinding> rules = acls.stream().filter(EncryptedTopics::isRule).toList();
+        if (!rules.isEmpty() && !mayChangeRules(context)) {
+            var refused = new AclCreateResult(refuseRuleChange(context, rules));
+            return Collections.nCopies(acls.size(), CompletableFuture.completedFuture(refused));
+        }
+        var results = create.apply(context, acls);
         whenAllComplete(results, done -> {
             List<AclBinding> created = new ArrayList<>();
             for (int index = 0; index < acls.size(); index++) {
@@ -209,8 +226,8 @@ final class UsageTracker {
     }
 
     /**
-     * Deletes ACLs, and audits them once they are gone. A request that would end a revocation
-     * deletes nothing.
+     * Deletes ACLs, and audits them once they are gone. A request that would end a revocation,
+     * or let plaintext into an encrypted topic, deletes nothing.
      */
     List<? extends CompletionStage<AclDeleteResult>> deleteAcls(
             Authorizer authorizer,
@@ -234,12 +251,34 @@ final class UsageTracker {
                     filters.size(),
                     CompletableFuture.completedFuture(new AclDeleteResult(refusal)));
         }
+        List<AclBinding> rules =
+                mayChangeRules(context) ? List.of() : EncryptedTopics.findRules(authorizer, filters);
+        if (!rules.isEmpty()) {
+            var refused = new AclDeleteResult(refuseRuleChange(context, rules));
+            return Collections.nCopies(filters.size(), CompletableFuture.completedFuture(refused));
+        }
         var results = delete.apply(context, filters);
         whenAllComplete(results, done -> audit.logAclChanges(context, done.stream()
                 .flatMap(result -> result.aclBindingDeleteResults().stream())
                 .filter(result -> result.exception().isEmpty())
                 .map(AclDeleteResult.AclBindingDeleteResult::aclBinding).toList(), true));
         return results;
+    }
+
+    private boolean mayChangeRules(AuthorizableRequestContext context) {
+        // kafka-cli has the brokers' principal too, but another client ID.
+        return !enforcesAcls
+                || context.principal().getName().endsWith("@cluster")
+                        && String.valueOf(context.clientId()).startsWith("strongbox");
+    }
+
+    private PolicyViolationException refuseRuleChange(
+            AuthorizableRequestContext context, List<AclBinding> rules) {
+        audit.logAclChanges(context, rules, false);
+        return new PolicyViolationException(
+                rules.get(0).pattern().name()
+                        + " keeps plaintext out of a topic, so this request changed no ACL: leave"
+                        + " it out, or change messages_topics and run `strongbox run access`");
     }
 
     private static <T> void whenAllComplete(

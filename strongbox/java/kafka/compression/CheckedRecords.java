@@ -71,7 +71,8 @@ final class CheckedRecords extends InputStream {
             return new CheckedRecords(decompress, true, 0);
         }
         if (input.position() == 0) {
-            return decompress.get(); // client telemetry, which has no batch header and no records
+            // No batch header: client telemetry, or records for BatchCheck, which has its own limit.
+            return decompress.get();
         }
         int recordCount = input.getInt(input.position() - Integer.BYTES); // ends the header
         return new CheckedRecords(decompress, false, recordCount);
