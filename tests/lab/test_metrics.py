@@ -106,6 +106,7 @@ FIRES = {
     "VerificationFindings": (0, {f"strongbox_verification_findings{{{OF}}}": "1x600",
                                  f"strongbox_verification_unknown{{{OF}}}": "0x600"}),
     "NotVerified": (60, {f'up{{{OF}}}': "1x600"}),
+    "PlaintextRefused": (1, {f"strongbox_messages_refused{{{OF}}}": "0+1x600"}),
     "AuditLost": (1, {f"strongbox_audit_lost{{{OF}}}": "0+1x600"}),
     "AuditBudgetExceeded": (1, {f"strongbox_audit_omitted{{{OF}}}": "0+1x600"}),
     "AuditLate": (5, {f'strongbox_audit_waiting_seconds{{of="host",{OF}}}': "901x600"}),

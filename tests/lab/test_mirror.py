@@ -43,8 +43,10 @@ def send(folder, topic, value, partition=0):
         **load_properties(folder / "payments/librdkafka.properties"), "acks": "all",
         "compression.type": "gzip", "message.max.bytes": 4_000_000,
     })
-    producer.produce(topic, value, partition=partition)
+    errors = []
+    producer.produce(topic, value, partition=partition, on_delivery=lambda it, _: errors.append(it))
     assert producer.flush(120) == 0
+    return errors[0]
 
 def read(topic):
     consumer = Consumer({**load_properties(west / "billing/librdkafka.properties"),
@@ -61,13 +63,13 @@ send(east, "encrypted-orders", value)
 reader = Decryptor(load_properties(east / "billing/messages.properties"))
 there = read("encrypted-orders")
 assert there == value and reader.decrypt(there, "encrypted-orders") == b"12 EUR"
-send(west, "encrypted-others", there)
+assert send(west, "encrypted-others", there).name() == "INVALID_RECORD"
 try:
-    reader.decrypt(read("encrypted-others"), "encrypted-others")
+    reader.decrypt(there, "encrypted-others")
 except DecryptionError as refused:
     print(refused)
 # A record that fits only when compressed, in a new partition.
-send(east, "encrypted-orders", bytes(3_000_000), 1)
+assert send(east, "encrypted-orders", value + bytes(3_000_000), 1) is None
 """
 
 

@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -30,16 +31,21 @@ from confluent_kafka.admin import (
 from lab.dist.__main__ import KAFKA_4, Release
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import CommonSettings
+from strongbox.protocol.any_server_query import ServerConnection, query_any_server
+from strongbox.roles.access.encryption_rules import build_encryption_rule
+from strongbox.roles.access.host.reconcile import reconcile_access
+from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.controller.files import ControllerHost, render_controller_files
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.kafka import supported_releases
 from strongbox.roles.kafka.files import render_broker_files
 from strongbox.roles.kafka.layout import ListenerStores
+from strongbox.roles.moves import admin_client
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki.keystores import StorePaths
+from strongbox.roles.tls.pki.keystores import StorePaths, StoreType, build_store_paths
 from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
 from tests.machine.access_support import NAME, stored
 from tests.machine.conftest import free_ports
@@ -210,6 +216,23 @@ class LocalCluster(ExitStack):
             return not any(it.exception() for it in client.list_offsets(ends).values())
 
         until(is_leader, "the new partitions")
+
+    def declare_encrypted(self, broker: LocalBroker, names: Sequence[str]) -> None:
+        """Have the brokers refuse plaintext in just these topics, and wait until that one does."""
+        rules = frozenset(build_encryption_rule(name, name, "") for name in names)
+        desired = DesiredAccess(acls=rules, has_all_encryption_rules=True)
+        reconcile_access(self._connect_as_broker(broker), desired)
+
+    def reassign(self, broker: LocalBroker, topic: str, replicas: Sequence[int]) -> None:
+        """Start to move a topic's first partition."""
+        goal = {admin_client.TopicPartition(topic, 0): replicas}
+        move = partial(admin_client.alter_reassignments, goal=goal)
+        query_any_server(self._connect_as_broker(broker), move)
+
+    def _connect_as_broker(self, broker: LocalBroker) -> ServerConnection:
+        store = build_store_paths(str(broker.folder / "internal"), StoreType.PEM)
+        server = f"{NAME}:{broker.ports['INTERNAL']}"
+        return ServerConnection((server,), store.keystore, store.truststore)
 
     def issue_application_store(self, base: Path) -> StorePaths:
         """Write another keystore and truststore of `APPLICATION`."""

@@ -74,6 +74,7 @@ def test_upgrade_strongbox(cluster):
     assert _deploy(cluster, "site") == {*cluster.hosts}
     assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
     assert not revocation.can_connect(cluster, *leaked)
+    assert not _deploy(cluster, "access")  # brokers now refuse plaintext, without a restart
 
 
 def test_short_tests(cluster):

@@ -36,6 +36,7 @@ def test_upgrade_under_load(cluster, commit, tmp_path):
     commit_offsets(cluster)
     upgrade_folder(cluster)
     restart_under_load(cluster)
+    cluster.deploy("access")
     assert observe_clients(cluster) == cluster.state["clients"]
     _check_after_reboot(cluster)
 

@@ -39,6 +39,7 @@ def test_upgrade_under_load_pins_the_headers_and_leaves_them_unchanged(cluster, 
     output = restart_under_load(cluster)
     assert output.count("pinned the LUKS header") == len(cluster.hosts)
     assert _read_header(cluster) == header
+    cluster.deploy("access")
 
 
 def test_upgraded_cluster_has_no_drift_and_passes_verification(cluster):

@@ -84,6 +84,7 @@ def test_upgrade_under_load(cluster):
     cluster.strongbox("run", "site", "--dry", "--diff")
     with cluster.loses_nothing():
         cluster.strongbox("run", "site", "-y")
+        cluster.strongbox("run", "access", "-y")
     cluster.assert_in_step()
     assert observe_clients(cluster) == cluster.state["clients"]
     assert "leaked" not in cluster.state["clients"]["authorized"]

@@ -71,6 +71,7 @@ def test_upgrade_strongbox_under_load(cluster, openbao):
     cluster.strongbox("run", "site", "--dry", "--diff")
     with cluster.loses_nothing():
         cluster.strongbox("run", "site", "-y")
+        cluster.strongbox("run", "access", "-y")
     assert _read_pids(cluster).isdisjoint({"0", *before})
     assert observe_clients(cluster) == cluster.state["clients"]
     assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()

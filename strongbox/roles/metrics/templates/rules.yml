@@ -141,6 +141,12 @@ groups:
     annotations:
       summary: '{{ $labels.cluster }} denies {{ $value | humanize }} requests a minute'
       description: An application lacks an ACL, or someone is attempting unauthorized access. authorizer.log on the brokers shows the principal and resource. To grant an ACL, see `strongbox help topics-acls-quotas`.
+  - alert: PlaintextRefused
+    expr: increase(strongbox_messages_refused{job="kafka-strongbox"}[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.instance }} has refused {{ $value | humanize }} batches for encrypted topics'
+      description: A producer sends values that are not encrypted for their topic, and its records are not stored. `strongbox audit` names the principal, the topic and the cause. Give the producer the encrypting serializer; see `strongbox help messages`.
   - alert: DiskFull
     expr: node_filesystem_avail_bytes{fstype!~"tmpfs|ramfs",job="kafka-strongbox"} / node_filesystem_size_bytes{job="kafka-strongbox"} < 0.15
     for: 5m
