@@ -26,6 +26,7 @@ from confluent_kafka import Producer
 
 from bench.broker_work import Meter
 from bench.figures import format_ratio, options, table
+from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from tests.machine.local_cluster_support import LocalBroker, LocalCluster
 from tests.support.clients.produce_requests import make_header
@@ -86,6 +87,7 @@ def main() -> None:
             turn = make_turn(codec, size)
             figures = compare(partial(turn, _UNCHECKED), partial(turn, _CHECKED))
             rows.append([f"Encrypted topic, {size} B, {codec}", *figures])
+            say(" ".join(rows[-1]))
 
         turn = make_turn("lz4", 1024)
 

@@ -41,6 +41,7 @@ from strongbox.roles.kafka import supported_releases
 from strongbox.roles.kafka.files import render_broker_files
 from strongbox.roles.kafka.layout import ListenerStores
 from strongbox.roles.moves import admin_client
+from strongbox.roles.moves import plan as move_plan
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
@@ -225,7 +226,7 @@ class LocalCluster(ExitStack):
 
     def reassign(self, broker: LocalBroker, topic: str, replicas: Sequence[int]) -> None:
         """Start to move a topic's first partition."""
-        goal = {admin_client.TopicPartition(topic, 0): replicas}
+        goal = {move_plan.TopicPartition(topic, 0): replicas}
         move = partial(admin_client.alter_reassignments, goal=goal)
         query_any_server(self._connect_as_broker(broker), move)
 
