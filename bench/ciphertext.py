@@ -2,9 +2,11 @@
 
     python -m bench.ciphertext [--rounds 20] [--records 30000] [--warm-up 8] [--kafka 4]
 
-One broker without a lab, as strongbox deploys it. A librdkafka producer sends the same encrypted
-messages over mTLS, in batches of 100, to a topic that is declared as encrypted and to one that is
-not. Nobody consumes or replicates them, so the check has the largest share that it can have.
+One broker without a lab, as strongbox deploys it, which writes about 9 GB to /var/tmp.
+
+A librdkafka producer sends the same encrypted messages over mTLS, in batches of 100, to a topic
+that is declared as encrypted and to one that is not. Nobody consumes or replicates them, so the
+check has the largest share that it can have.
 
 The last workload has no encrypted topic: it compares an ordinary topic while 100 other topics and
 patterns are declared with the same topic while none is. Both look the topic up.
