@@ -18,6 +18,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.desired_state import build_desired_access
+from strongbox.roles.access.encryption_rules import build_encryption_rule
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.reconcile import prefetch_access
 from strongbox.roles.access.host.super_users import SuperUsers
@@ -136,10 +137,17 @@ def connect_worker_acls(cluster: Cluster) -> DesiredAccess:
 
 
 def desired_access_state(cluster: Cluster) -> DesiredAccess:
-    """Return the declared topics, ACLs and quotas, and the DENY ACLs of the revocation list."""
+    """Return the declared topics, ACLs and quotas, the DENY ACLs of the revocation list, and the
+    rules for encrypted topics.
+    """
     declared = _build_declared_access(cluster)
     denied = load_cluster_revocations(cluster).required_deny_acls
-    return replace(declared, acls=declared.acls | denied)
+    rules = {
+        build_encryption_rule(name, source, topic.clear_until)
+        for source, topic in cluster.any_host.messages.topics.items()
+        for name in (source, *topic.mirrors)
+    }
+    return replace(declared, acls=declared.acls | denied | rules, has_all_encryption_rules=True)
 
 
 def load_cluster_revocations(cluster: Cluster) -> RevocationContext:

@@ -154,6 +154,18 @@ def test_send_an_encrypted_message(cluster):
     remove_prepared_acls(cluster, encrypted_message.TOPIC)
 
 
+def test_writer_cannot_store_plaintext_in_the_encrypted_topic(cluster, tmp_path):
+    value = tmp_path / "value"
+    value.write_bytes(encrypted_message.PLAINTEXT)
+    settings = cluster.lab.clients / WRITER / "librdkafka.properties"
+    write = ("-P", "-z", "none", "-t", encrypted_message.TOPIC, str(value))
+    result = cluster.within("timeout", "600", "kcat", "-F", str(settings), *write)
+    assert "Broker failed to validate record" in result.stderr, result.stderr
+    search = "grep -rlFf - /srv --include='*.log' || :"
+    found = cluster.everywhere(search, cluster.brokers, stdin=value.read_text())
+    assert {*found.values()} == {""}
+
+
 def test_reader_that_leaves_the_files_is_cut_off(cluster):
     def can_read():
         settings = cluster.lab.clients / READER / "librdkafka.properties"

@@ -12,6 +12,7 @@ from ipaddress import ip_address, ip_network
 
 from strongbox.operator_io._change import Change, list_unmarked_lines
 from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access.encryption_rules import describe_encryption_rule, is_encryption_rule
 from strongbox.roles.access.plan import CLUSTER, AccessChanges, Entity, ObservedAccess, Topic
 
 # The ACL operations of each resource type. Brokers here issue no delegation tokens.
@@ -251,8 +252,13 @@ def _list_access_changes(
         )
     for sign, acls in (("+", changes.acls), ("-", changes.old_acls)):
         listed += [
+            Change(f"{sign} {describe_encryption_rule(rule)}", is_destructive=sign == "-")
+            for rule in filter(is_encryption_rule, acls)
+        ]
+        others = [acl for acl in acls if not is_encryption_rule(acl)]
+        listed += [
             Change(f"{sign} {name}: {text}", is_destructive=sign == "-")
-            for name, descriptions in format_acls(acls).items()
+            for name, descriptions in format_acls(others).items()
             for text in descriptions
         ]
     for entity, quotas in changes.quotas.items():

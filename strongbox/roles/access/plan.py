@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl, request_client_id
+from strongbox.roles.access.encryption_rules import is_encryption_rule
 
 PARTS = ("topics", "acls", "quotas")
 CLUSTER = "kafka-cluster"
@@ -78,6 +79,8 @@ class DesiredAccess:
     delete: frozenset[str] = frozenset()
     untouched: frozenset[str] = frozenset()
     lifted: frozenset[Acl] = frozenset()
+    #: Whether *acls* has all encryption rules, so that others are deleted, also in a takeover.
+    has_all_encryption_rules: bool = False
 
 
 @dataclass(frozen=True)
@@ -116,6 +119,8 @@ def plan_access_changes(found: ObservedAccess, wanted: DesiredAccess) -> AccessC
         if entity in wanted.quotas or not is_super_user_quota(entity, wanted)
     }
     old_acls = found.acls & wanted.lifted
+    if wanted.has_all_encryption_rules:
+        old_acls |= {*filter(is_encryption_rule, found.acls - wanted.acls)}
     if "acls" in complete:
         old_acls |= undeclared_acls(found, wanted) - find_revocation_acls(found.acls | wanted.acls)
     return AccessChanges(

@@ -79,6 +79,7 @@ def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
         cluster.strongbox("run", deploy, "-y")
     cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
     _assert_chain_and_crl_work(cluster)
+    cluster.strongbox("run", "access", "-y")
 
 
 def test_restored_cluster_is_verified_after_the_audit_reset(cluster):
