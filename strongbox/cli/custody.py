@@ -106,7 +106,7 @@ def init(inventory: str, path: Path) -> None:
     if path.is_relative_to(Path.home()):  # each operator has a different home directory
         path = "~" / path.relative_to(Path.home())
     click.echo("in your group_data:")
-    click.echo(f"  custody_recipients = {json.dumps([*existing_recipients, recipient])}")
+    click.echo(f"  custody_recipients = {_format_recipients(existing_recipients, recipient)}")
     click.echo(f"  custody_identity_file = {json.dumps(str(path))}")
     click.echo(f"  {DATES_SETTING} = {json.dumps(dates | {recipient: str(today_utc())})}")
     if existing_recipients:
@@ -115,6 +115,17 @@ def init(inventory: str, path: Path) -> None:
             "`strongbox custody rewrap -i INVENTORY` and deploys/rotate_volume_keys.py"
         )
         click.echo(CommandForm(inventory, is_strongbox=True).rewrite(advice))
+
+
+def _format_recipients(existing: age.Recipients, added: str) -> str:
+    """Return the value of custody_recipients with one more recipient, keeping any names."""
+    named = age.get_named_recipients(existing)
+    if not named:
+        return json.dumps([*existing, added])
+    holder = f"holder {len(named) + 1}"
+    while holder in named:
+        holder += "+"
+    return json.dumps({**named, holder: added}, ensure_ascii=False)
 
 
 @custody.command()
@@ -148,9 +159,10 @@ def show(inventory: str, as_json: bool = False) -> None:
                 else None,
             }
         )
+    holders = dict(age.get_named_recipients(settings.recipients))
     if as_json:
         document = {"custody": backend.describe(), "directory": settings.records_dir}
-        click.echo(json.dumps({**document, "volumes": volumes}, indent=2))
+        click.echo(json.dumps({**document, "holders": holders, "volumes": volumes}, indent=2))
         return
     states = {True: "as declared", False: "outdated: rewrap", None: ""}
     rows = [
@@ -163,6 +175,8 @@ def show(inventory: str, as_json: bool = False) -> None:
         for host, volume, *epochs, wrapped in map(dict.values, volumes)
     ]
     click.echo(backend.describe())
+    for holder, recipient in holders.items():
+        click.echo(f"  {holder}: {recipient}")
     click.echo(f"key backups in {settings.records_dir}")
     heads = ("host", "volume", "recovery key", "header backup", "wrapped")
     Console(highlight=False, width=140).print(build_table(heads, rows))

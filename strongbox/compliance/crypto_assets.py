@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime
 import hashlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -90,6 +90,7 @@ class Asset:
 class KeyAsset(Asset):
     """A key or password in the cryptographic inventory.
 
+    :param holders: who can use it without another key of the inventory, as far as that is known.
     :param material: its CycloneDX type: ``secret-key``, ``private-key``, ``password``, …
     :param kind: selects its maximum age; None for a key without one, such as a key that only
         decrypts.
@@ -105,6 +106,7 @@ class KeyAsset(Asset):
 
     algorithm: Algorithm
     protection: str
+    holders: tuple[str, ...] = ()
     bits: int = 0
     material: str = "secret-key"
     kind: KeyKind | None = None
@@ -151,17 +153,34 @@ class ProtocolAsset(Asset):
 
 
 @dataclass(frozen=True)
+class ProtectedData:
+    """A kind of data, with the keys that protect it and those who have access to it.
+
+    :param keys: the `Asset.name` of each key; none if the data has no encryption of its own.
+    :param access: names or descriptions, by their relation to the data, such as ``readers``.
+    """
+
+    name: str
+    keys: tuple[str, ...]
+    access: Mapping[str, tuple[str, ...]]
+
+
+@dataclass(frozen=True)
 class AssetListing:
     """Entries of the cryptographic inventory, with the gaps in it.
 
     :param gaps: one line for each thing that could not be listed.
+    :param data: what the keys protect.
     """
 
     assets: tuple[Asset, ...] = ()
     gaps: tuple[str, ...] = ()
+    data: tuple[ProtectedData, ...] = ()
 
     def __add__(self, other: AssetListing) -> AssetListing:
-        return AssetListing((*self.assets, *other.assets), (*self.gaps, *other.gaps))
+        return AssetListing(
+            (*self.assets, *other.assets), (*self.gaps, *other.gaps), (*self.data, *other.data)
+        )
 
 
 def collect_assets(source: Callable[[], Iterable[Asset]]) -> AssetListing:

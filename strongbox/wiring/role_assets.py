@@ -25,6 +25,7 @@ from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.volumes.crypto_assets import make_credential_inventory_entry
 from strongbox.roles.volumes.key_inventory import list_volume_keys
 from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.key_holders import list_protected_data
 from strongbox.wiring.outbound_assets import list_outbound_connections
 
 
@@ -117,5 +118,11 @@ ASSET_SOURCES: dict[str, Callable[[HostContext], Iterable[Asset]]] = {
 
 def list_role_assets(here: HostContext) -> AssetListing:
     """Return a host's entries in the cryptographic inventory."""
-    sources = [partial(source, here) for source in ASSET_SOURCES.values()]
-    return sum(map(collect_assets, sources), AssetListing())
+    found = {name: collect_assets(partial(source, here)) for name, source in ASSET_SOURCES.items()}
+    data = list_protected_data(
+        here,
+        disk_keys=found["volumes"].assets + found["boot"].assets,
+        message_keys=found["messages"].assets,
+        certificates=found["certificates"].assets + found["passphrase"].assets,
+    )
+    return sum(found.values(), AssetListing()) + data

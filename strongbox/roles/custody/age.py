@@ -10,12 +10,12 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from threading import RLock
 from typing import Annotated, Any, ClassVar, Self
 
 import pyrage
-from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, WrapValidator, model_validator
 from pyrage import x25519
 
 from strongbox.compliance.crypto_assets import KeyAsset
@@ -40,6 +40,7 @@ from strongbox.roles.custody.protocol import (
 
 SCHEME = "age"
 _RECIPIENT = re.compile(r"age1[02-9ac-hj-np-z]{58}")
+_HOLDER = re.compile(r"\w[\w .,'@()/+-]{0,63}")
 
 
 def _validate_recipients(values: tuple[str, ...]) -> tuple[str, ...]:
@@ -70,7 +71,48 @@ def compute_recipients_digest(recipients: Iterable[str]) -> str:
     return f"sha256:{digest[:32]}"
 
 
-Recipients = Annotated[Names, AfterValidator(_validate_recipients)]
+class _NamedRecipients(tuple[str, ...]):
+    """Age recipients that were declared with names. The names affect no key and no digest."""
+
+    by_holder: Mapping[str, str]
+
+
+def _accept_holder_names(
+    value: object, validate: Callable[[object], tuple[str, ...]]
+) -> tuple[str, ...]:
+    """Validate a list of recipients, or a dictionary of them by their holders' names."""
+    if isinstance(value, _NamedRecipients):
+        value = value.by_holder
+    if not isinstance(value, dict):
+        return validate(value)
+    for number, (holder, recipient) in enumerate(value.items(), 1):
+        # Neither is quoted in the message, as one may be a private key.
+        is_name = isinstance(holder, str) and _HOLDER.fullmatch(holder)
+        is_key = is_name and (_RECIPIENT.search(holder) or "AGE-SECRET-KEY" in holder.upper())
+        if not is_name or is_key or not isinstance(recipient, str):
+            raise ValueError(
+                f'entry {number} must be a name and one recipient, such as "anna": "age1…". A name '
+                "has up to 64 letters, digits, spaces and .,'@()/+-"
+            )
+    recipients = _NamedRecipients(validate(tuple(value.values())))
+    recipients.by_holder = dict(value)
+    return recipients
+
+
+Recipients = Annotated[
+    Names, AfterValidator(_validate_recipients), WrapValidator(_accept_holder_names)
+]
+
+
+def get_named_recipients(recipients: Recipients) -> Mapping[str, str]:
+    """Return each recipient by its holder's name; empty if the setting is a plain list."""
+    return recipients.by_holder if isinstance(recipients, _NamedRecipients) else {}
+
+
+def list_holder_names(recipients: Recipients, recipient: str) -> tuple[str, ...]:
+    """Return the names under which a setting lists one of its recipients."""
+    named = get_named_recipients(recipients)
+    return tuple(holder for holder in named if named[holder] == recipient)
 
 
 class AgeSettings(CustodyBackendSettings):
@@ -92,8 +134,8 @@ class AgeSettings(CustodyBackendSettings):
         default=(),
         strict=False,
         description="With `local`: the age recipients (public keys, age1…) to which keys are "
-        "wrapped. List one for each operator or safe that must be able to unlock the volumes "
-        "alone.",
+        "wrapped, one for each operator or safe that must be able to unlock the volumes alone. As "
+        'a dictionary such as `{"anna": "age1…"}`, it names the holders in reports.',
     )
     identity_file: str = Field(
         default="",
@@ -126,7 +168,8 @@ class AgeSettings(CustodyBackendSettings):
             "both the old and the new identity in custody_identity_file"
         )
         for recipient in self.recipients:
-            yield make_age_key_entry(use, recipient, "custody_recipients", rotation)
+            names = list_holder_names(self.recipients, recipient)
+            yield make_age_key_entry(use, recipient, names, "custody_recipients", rotation)
 
     def list_former_keys(self) -> Iterator[KeyAsset]:
         if self.kind != AgeSettings.KIND and (self.identity_file or self.identity_command):

@@ -42,22 +42,24 @@ FORMER_WRAPPING_KEY = InventoryKeyUse(
 
 
 def make_age_key_entry(
-    use: InventoryKeyUse, recipient: str, setting: str, rotation: str
+    use: InventoryKeyUse, recipient: str, names: tuple[str, ...], setting: str, rotation: str
 ) -> KeyAsset:
     """Return the key inventory entry for an age recipient.
 
+    :param names: those of its holders, if the setting has them.
     :param setting: the name of the setting that lists the recipient.
     """
     return KeyAsset(
         id=recipient,
         name=f"{use.name} {recipient}",
         purpose=use.purpose,
-        place=f"age identity, with the holder that {setting} lists",
+        place=f"age identity, for a recipient in {setting}",
         is_on_host=False,
         is_observed=False,
         algorithm=Algorithm("age (X25519)", "key-agree"),
         material="private-key",
-        protection="its holder",
+        protection=" and ".join(names) or "its holder",
+        holders=names or (f"the unnamed holder of {recipient}",),
         kind=use.kind,
         rotation=rotation,
     )
@@ -83,6 +85,7 @@ def make_key_service_key_entry(
         is_observed=False,
         algorithm=AES_256,
         protection="the key service",
+        holders=(f"whoever {service} allows to use {key}",),
         kind=use.kind,
         date_error=_NOT_ASKED,
         rotation=rotation,

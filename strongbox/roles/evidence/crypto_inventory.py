@@ -14,6 +14,7 @@ from strongbox.compliance.crypto_assets import (
     CertificateAsset,
     KeyAsset,
     KeyExchange,
+    ProtectedData,
     ProtocolAsset,
 )
 from strongbox.compliance.cryptoperiods import DATES_SETTING, Cryptoperiods
@@ -40,7 +41,7 @@ class InventoryEntry(NamedTuple):
 
 
 class KeyRow(NamedTuple):
-    """A row in the report's table of keys or of certificates."""
+    """A key or certificate in one of the report's tables."""
 
     name: str
     purpose: str
@@ -48,6 +49,7 @@ class KeyRow(NamedTuple):
     algorithm: str
     protection: str
     age: str
+    date_error: str
     ends: str
     is_overdue: bool
     source: str
@@ -72,6 +74,7 @@ class CryptoInventory:
     :param gaps: each reason why assets could not be listed, with the affected hosts.
     :param first_listed: the day on which a report first listed each key. Keys that are gone stay in
         it, so that a key that returns does not count as new.
+    :param data: each kind of data, with its keys and who has access.
     """
 
     today: datetime.date = datetime.date.min
@@ -79,6 +82,7 @@ class CryptoInventory:
     gaps: Mapping[str, Sequence[str]] = field(default_factory=dict)
     periods: Cryptoperiods = field(default_factory=Cryptoperiods)
     first_listed: FirstListed = field(default_factory=dict)
+    data: Sequence[ProtectedData] = ()
 
     @staticmethod
     def from_listings(
@@ -107,7 +111,8 @@ class CryptoInventory:
             for key, _ in entries
             if isinstance(key, KeyAsset) and key.kind and key.is_creation_date_forgeable
         }
-        return CryptoInventory(today, [*entries], gaps, periods, {**undated, **first_listed})
+        data = _merge_data((item for it in listings.values() for item in it.data), clean)
+        return CryptoInventory(today, [*entries], gaps, periods, {**undated, **first_listed}, data)
 
     @property
     def ignored_key_date_warnings(self) -> list[str]:
@@ -136,14 +141,21 @@ class CryptoInventory:
             lines.append(f"{DATES_SETTING}: {key_id} {problem}")
         return lines
 
-    def key_rows(self, certificates: bool) -> dict[KeyRow, list[str]]:
-        """Return the rows of the report's table of keys, or of certificates, each with the hosts
-        that hold the item.
-        """
+    def list_keys_of(self, data: ProtectedData) -> dict[KeyRow, list[str]]:
+        """Return the rows of the keys that protect some data, each with the hosts that hold it."""
+        return self._build_key_rows(lambda key: key.name in data.keys)
+
+    @property
+    def other_key_rows(self) -> dict[KeyRow, list[str]]:
+        """The rows of the keys and certificates that `list_keys_of` returns for no data."""
+        names = {name for data in self.data for name in data.keys}
+        return self._build_key_rows(lambda key: key.name not in names)
+
+    def _build_key_rows(self, is_wanted: Callable[[KeyAsset], bool]) -> dict[KeyRow, list[str]]:
         return _group_hosts_by_row(
             (self._build_key_row(asset), host)
             for asset, host in self.entries
-            if isinstance(asset, KeyAsset) and isinstance(asset, CertificateAsset) == certificates
+            if isinstance(asset, KeyAsset) and is_wanted(asset)
         )
 
     def _build_key_row(self, key: KeyAsset) -> KeyRow:
@@ -162,6 +174,7 @@ class CryptoInventory:
             algorithm=algorithm,
             protection=key.protection,
             age=self._format_key_age(key),
+            date_error=self._explain_unknown_age(key),
             ends=", ".join(deadlines),
             is_overdue=bool(last_day and last_day < self.today),
             source=_label_observed_or_declared(key),
@@ -174,6 +187,11 @@ class CryptoInventory:
             return f"{age} ({created}{'' if key.created else ', declared'})"
         listed = self.first_listed.get(key.id, self.today)
         return f"unknown, in reports since {listed}" if listed < self.today else "unknown"
+
+    def _explain_unknown_age(self, key: KeyAsset) -> str:
+        if not key.kind or self.periods.creation_date(key):
+            return ""
+        return key.date_error or f"{DATES_SETTING} has no date for it"
 
     @property
     def protocol_rows(self) -> dict[ProtocolRow, list[str]]:
@@ -224,6 +242,7 @@ class CryptoInventory:
             "complete": not self.gaps,
             "gaps": [{"reason": gap, "hosts": hosts} for gap, hosts in self.gaps.items()],
             "cryptoperiod_days": self.periods.days,
+            "data": [*map(asdict, self.data)],
             "assets": [self._serialize_entry(entry) for entry in self.entries],
             "first_listed": {key: str(day) for key, day in sorted(self.first_listed.items())},
         }
@@ -242,6 +261,21 @@ class CryptoInventory:
             name: value.isoformat() if isinstance(value, datetime.date) else value
             for name, value in data.items()
         }
+
+
+def _merge_data(items: Iterable[ProtectedData], clean: Callable[[str], str]) -> list[ProtectedData]:
+    """Return one entry for each kind of data that several hosts list, with escaped text."""
+    keys: dict[str, dict[str, None]] = {}
+    access: dict[str, dict[str, dict[str, None]]] = {}
+    for item in items:
+        keys.setdefault(item.name, {}).update(dict.fromkeys(map(clean, item.keys)))
+        relations = access.setdefault(item.name, {})
+        for relation, names in item.access.items():
+            relations.setdefault(relation, {}).update(dict.fromkeys(map(clean, names)))
+    return [
+        ProtectedData(name, (*keys[name],), {relation: (*who,) for relation, who in found.items()})
+        for name, found in access.items()
+    ]
 
 
 def _label_observed_or_declared(asset: Asset) -> str:

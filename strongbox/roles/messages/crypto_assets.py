@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 
-from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, KeyAsset, KeyKind
+from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, Asset, KeyAsset, KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients.client_bundle import SIGNING_KEY
+from strongbox.roles.custody.age import list_holder_names
 from strongbox.roles.custody.aws_kms import make_kms_key_entry
 from strongbox.roles.custody.key_inventory_entries import (
     InventoryKeyUse,
@@ -28,24 +30,33 @@ from strongbox.roles.tls.pki.producer_public_keys import (
 
 
 def list_message_keys(
-    settings: MessagesSettings, custody: CustodySettings, ask: bool
+    settings: MessagesSettings, custody: CustodySettings, has_cryptoperiod: bool
 ) -> Iterator[KeyAsset]:
     """Yield key inventory entries for the topics' keys.
 
-    Only the first key of a topic encrypts, so only that one has a cryptoperiod.
+    Only the first key of a topic encrypts, so only that one has a cryptoperiod, and its key service
+    is asked for its date.
 
-    :param ask: whether to query the key services for the keys' dates.
+    :param has_cryptoperiod: without one, a service that has failed is not asked again, so that a
+        verification without access to it does not wait for each key.
     """
     client = cache(partial(_make_vault_client, settings, custody))
     encrypting = {topic.keys[0] for topic in settings.topics.values()}
+    errors: dict[str, str] = {}  # by scheme
     for key in dict.fromkeys(key for topic in settings.topics.values() for key in topic.keys):
         topics = abbreviate([name for name, topic in settings.topics.items() if key in topic.keys])
-        use = InventoryKeyUse(
-            "message key", f"wraps the data keys of {topics}", KeyKind.MESSAGE, ask
-        )
         if key not in encrypting:
             use = InventoryKeyUse("message key", f"only unwraps data keys of {topics}")
-        yield from _inventory_entries_for_key(settings, key, use, client)
+            yield from _inventory_entries_for_key(settings, key, use, client)
+            continue
+        scheme = key.partition(":")[0]
+        ask = has_cryptoperiod or scheme not in errors
+        purpose = f"wraps the data keys of {topics}"
+        use = InventoryKeyUse("message key", purpose, KeyKind.MESSAGE, ask)
+        for entry in _inventory_entries_for_key(settings, key, use, client):
+            if entry.date_error:
+                errors.setdefault(scheme, f"not asked, as its service gave no date for {entry.id}")
+            yield entry if ask else replace(entry, date_error=errors[scheme])
     if settings.topics:
         yield KeyAsset(
             id="message-data-keys",
@@ -57,6 +68,19 @@ def list_message_keys(
             algorithm=AES_256_GCM,
             protection="the topic's message key",
         )
+
+
+def is_entry_of_message_key(settings: MessagesSettings, key: str, entry: Asset) -> bool:
+    scheme, _, name = key.partition(":")
+    if scheme == "age":  # a recipient can belong to several keys
+        return entry.name == f"{_name_age_key(key)} {entry.id}"
+    return entry.id == (
+        settings.operator_connection().namespaced(name) if scheme == "vault" else name
+    )
+
+
+def _name_age_key(key: str) -> str:
+    return f"message key {key} for"
 
 
 def _inventory_entries_for_key(
@@ -79,8 +103,10 @@ def _inventory_entries_for_key(
             "`strongbox help messages`. Readers need the old identity too, until the old records "
             "are deleted"
         )
-        for recipient in settings.age_recipients[name]:
-            yield make_age_key_entry(use, recipient, "messages_age_recipients", rotation)
+        recipients, use = settings.age_recipients[name], replace(use, name=_name_age_key(key))
+        for recipient in recipients:
+            names = list_holder_names(recipients, recipient)
+            yield make_age_key_entry(use, recipient, names, "messages_age_recipients", rotation)
 
 
 def _make_vault_client(settings: MessagesSettings, custody: CustodySettings) -> VaultClient:

@@ -170,7 +170,7 @@ class MessagesSettings(RoleSettings):
         default={},
         strict=False,
         description="For each `age:NAME` key in messages_topics: the age recipients (public keys, "
-        "age1…) of all readers, by NAME.",
+        "age1…) of all readers, by NAME. Each is a list, or a dictionary by the holders' names.",
     )
     age_identity_file: ApplicationPath = Field(
         default="",

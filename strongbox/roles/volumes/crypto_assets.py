@@ -74,6 +74,7 @@ def list_luks_key_inventory_entries(volume: LuksVolume, header: LuksHeader) -> I
                 place="unknown",
                 algorithm=_get_keyslot_kdf(header, slot),
                 protection="not managed by strongbox",
+                holders=(f"the unknown holder of keyslot {slot} of {volume.volume}",),
             )
 
 
@@ -138,6 +139,7 @@ def _make_keyslot_inventory_entry(
         algorithm=_get_keyslot_kdf(header, token.slot),
         bits=KEY_BYTES * 8 if token.wrapped else _RECOVERY_BITS,
         protection=f"the wrapping key{f' ({token.wrapped.scheme})' if token.wrapped else ''}",
+        holders=() if token.wrapped else ("whoever has a printed recovery key",),
         kind=kind,
         created=_get_key_creation_date(pin, entry.stable_key_id)
         or _get_key_creation_date(pin, entry.backup_key_id),
