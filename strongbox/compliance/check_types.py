@@ -83,16 +83,19 @@ class RoleCheck:
     :param seen: a description of what was examined, or a function that returns one; used if ``ask``
         returns only deviations.
     :param off: the setting that disables the check, if any.
+    :param keeps_baseline: see `define_check`.
     """
 
     check: Check
     ask: Callable[[], CheckResult | Sequence[str]]
     seen: str | Callable[[], PassEvidence | str] = ""
     off: str = ""
+    keeps_baseline: bool = True
 
     def evaluate(self) -> CheckResult:
         if self.off:
-            return CheckResult((), "", off=(self.off,))
+            baseline = None if self.keeps_baseline else ()
+            return CheckResult((), "", off=(self.off,), baseline=baseline)
         outcome = self.ask()
         if isinstance(outcome, CheckResult):
             return outcome
@@ -107,6 +110,7 @@ class HostCheck(NamedTuple):
     where: Callable[[Any], object]
     off: Callable[[Any], str] = lambda _: ""
     off_serves: tuple[str, ...] = ()
+    keeps_baseline: bool = True
 
 
 def define_check(
@@ -116,6 +120,7 @@ def define_check(
     where: Callable[[Any], object] = lambda _: True,
     off: Callable[[Any], str] = lambda _: "",
     off_serves: tuple[str, ...] = (),
+    keeps_baseline: bool = True,
 ) -> Callable[[Callable[..., CheckResult]], HostCheck]:
     """Return the decorator that makes a function a check.
 
@@ -128,9 +133,10 @@ def define_check(
         or "". Reports still list such a check.
     :param off_serves: the requirements that lack evidence while it is off, if other checks cover
         the rest.
+    :param keeps_baseline: whether its baseline is still valid after it was switched off.
     """
     check = Check(id, claim, serves)
-    return lambda judge: HostCheck(check, judge, where, off, off_serves)
+    return lambda judge: HostCheck(check, judge, where, off, off_serves, keeps_baseline)
 
 
 def collect_checks_from_modules(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
@@ -148,5 +154,6 @@ def bind_checks(checks: Iterable[HostCheck], declared: object) -> list[RoleCheck
             off = item.off(declared)
             is_reduced = off and item.off_serves
             check = replace(item.check, serves=item.off_serves) if is_reduced else item.check
-            bound.append(RoleCheck(check, partial(item.judge, declared), off=off))
+            ask = partial(item.judge, declared)
+            bound.append(RoleCheck(check, ask, off=off, keeps_baseline=item.keeps_baseline))
     return bound

@@ -141,6 +141,7 @@ def _for_messages(context: HostContext) -> messages.CheckInput | None:
         tmp=context.service_role_input.layout.tmp,
         declared_topics=context.cluster.access_settings.topics,
         connection=context.broker_admin_connection,
+        find_baseline=context.find_previous_check_evidence,
     )
 
 

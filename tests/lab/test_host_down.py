@@ -107,6 +107,8 @@ class Folder:
         unknown = answers(report, "could not tell")
         (silent,) = unknown.pop(("access.declared", ALIVE))  # the first broker's checks have moved
         assert silent.startswith(f"{DEAD}.lab.test:") and "did not list its ACLs" in silent
+        for line in unknown.pop(("messages.refused", ALIVE), ()):
+            assert line.startswith(f"{DEAD}.lab.test:") and "could not be tested" in line
         assert {host for _, host in unknown} == {DEAD}
         passed = answers(report, "holds")
         assert {host for _, host in passed} == {*self.cluster.hosts} - {DEAD}

@@ -20,6 +20,7 @@ from tests.support.verification.deviations import (
     IN_PROCESSES,
     LIMITS,
     ON_DISK,
+    PLAINTEXT_IN_CARDS,
     WITHOUT_MIRRORS,
     Deviation,
 )
@@ -79,7 +80,7 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
     for host in cluster.hosts:
         # The number of pages depends on the size of the audit logs.
         commands = re.findall(rf"\[{host}\]\S* +>>> (?!.*read_log_page)(.*)", output)
-        assert 2 <= len(commands) <= 9
+        assert 2 <= len(commands) <= 11
         assert sum("inspect_host" in command for command in commands) == 1
 
 
@@ -148,6 +149,12 @@ def test_each_deviation_of_zookeeper_is_reported_by_its_check(
 @takes_long
 def test_each_deviation_that_kafkas_tools_make_is_reported_by_its_check(cluster: Cluster) -> None:
     check(cluster, [it for it in ON_DISK if it.is_slow and not it.needs_zookeeper])
+
+
+@takes_long
+def test_declared_topic_that_holds_and_accepts_plaintext_is_reported(cluster: Cluster) -> None:
+    topics = {"cards": {"keys": ["age:lab"], "writers": ["payments"], "readers": []}}
+    check(cluster, [PLAINTEXT_IN_CARDS], {"messages_topics": topics})
 
 
 @takes_long

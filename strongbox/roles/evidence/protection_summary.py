@@ -179,8 +179,9 @@ class ProtectionSummary:
 
     def _select_membership_doubts(self, protection: Protection) -> list[CheckAnswer]:
         """Return the answers by which a line may not cover the cluster, except in a takeover."""
-        if protection == _END_TO_END:  # records are sampled from whichever brokers have them
-            return []
+        answers = self.select_answers(protection)
+        if protection == _END_TO_END and all(it.outcome is CheckOutcome.OFF for it in answers):
+            return []  # the line claims nothing of any broker
         return [it for it in self._membership_gaps if it.outcome is not CheckOutcome.OFF]
 
     def judge(self, protection: Protection, answers: Sequence[CheckAnswer]) -> Verdict:

@@ -1,4 +1,5 @@
-"""Finds the application's messages in the values of Kafka Streams' internal topics. Pure.
+"""Finds the application's messages in the values of Kafka Streams' internal topics. Pure; runs on
+hosts too.
 
 Streams wraps what a serializer returns in formats of its own. Each reader below names the class
 that writes its format. The changelogs of all other stores, also timestamped and versioned ones,
@@ -46,7 +47,7 @@ class _Buffer:
         return self._value[self._position - length : self._position]
 
     def read_int(self, length: int = 4) -> int:
-        return int.from_bytes(self.read(length), signed=length > 1)
+        return int.from_bytes(self.read(length), "big", signed=length > 1)
 
     def read_varint(self) -> int:
         zigzag = 0

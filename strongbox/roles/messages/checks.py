@@ -1,17 +1,29 @@
-"""The check that recent messages are encrypted."""
+"""The checks that the encrypted topics hold only ciphertext."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from strongbox.compliance.check_types import (
     CheckResult,
     define_check,
 )
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.operations import require_fact
 from strongbox.protocol.any_server_query import ServerConnection
-from strongbox.roles.messages.evidence import evaluate_message_encryption, sample_recent_records
+from strongbox.roles.messages.evidence import (
+    evaluate_message_encryption,
+    make_topic_pattern,
+    sample_recent_records,
+)
+from strongbox.roles.messages.facts import make_search_probe, make_survey_probe
+from strongbox.roles.messages.host.plaintext_search import OffsetRange, SearchResult, TopicSurvey
+from strongbox.roles.messages.refusal_evidence import evaluate_refusals, list_probe_topics
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
+
+_STORED_ID = "messages.stored"
 
 
 @dataclass(frozen=True)
@@ -20,22 +32,60 @@ class CheckInput:
     :param tmp: a folder on that broker's encrypted volume.
     :param declared_topics: the topics that the cluster declares.
     :param connection: how that broker reaches all brokers.
+    :param find_baseline: returns a check's baseline from earlier reports.
     """
 
     name: str
     settings: MessagesSettings
     tmp: str
     declared_topics: Collection[str]
-    connection: ServerConnection | None = None
+    connection: ServerConnection
+    find_baseline: Callable[[str], Sequence[str]]
+
+
+def _explain_if_off(it: CheckInput) -> str:
+    return "" if it.settings.topics else "messages_topics is not set"
 
 
 @define_check(
     "messages.encrypted",
     "Sampled recent messages in declared topics are encrypted, and name a declared writer and key",
     "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
-    off=lambda it: "" if it.settings.topics else "messages_topics is not set",
+    off=_explain_if_off,
     off_serves=("PCI 3.5.1.2",),  # TLS and encrypted volumes meet the others
 )  # fmt: skip
 def check_messages(it: CheckInput) -> CheckResult:
     records = sample_recent_records(it.name, it.settings, it.tmp, it.connection)
     return evaluate_message_encryption(it.settings, records, it.declared_topics)
+
+
+@define_check(
+    "messages.refused",
+    "Every broker refuses a plaintext record for each encrypted topic",
+    "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
+    off=_explain_if_off, off_serves=("PCI 3.5.1.2",),
+)  # fmt: skip
+def check_refusal(it: CheckInput) -> CheckResult:
+    return evaluate_refusals(it.settings, it.connection.servers, _survey_topics(it).refusals)
+
+
+@define_check(
+    _STORED_ID,
+    "The encrypted topics hold no plaintext from before the brokers refused it",
+    "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
+    off=_explain_if_off, off_serves=("PCI 3.5.1.2",), keeps_baseline=False,
+)  # fmt: skip
+def check_stored_records(it: CheckInput) -> CheckResult:
+    def search(rounds: list[tuple[list[OffsetRange], int]]) -> list[list[SearchResult]]:
+        results = get_cached_or_query(make_search_probe(it.connection, rounds), it.name)
+        return require_fact(results, "the records of the encrypted topics")
+
+    baseline = it.find_baseline(_STORED_ID)
+    return evaluate_stored_records(it.settings, _survey_topics(it), baseline, search)
+
+
+def _survey_topics(it: CheckInput) -> TopicSurvey:
+    mirrors = [mirror for topic in it.settings.topics.values() for mirror in topic.mirrors]
+    pattern = make_topic_pattern([*it.settings.topics, *mirrors])
+    probe = make_survey_probe(it.connection, [*list_probe_topics(it.settings)], pattern)
+    return require_fact(get_cached_or_query(probe, it.name), "the state of the encrypted topics")

@@ -29,6 +29,11 @@ _FLAGS_AT, _TEXTS_AT = 6, 23
 Samples = Sequence[tuple[str, bytes]]
 
 
+def make_topic_pattern(names: Iterable[str]) -> str:
+    """Return a regular expression for topic names, of which some may end in ``*``."""
+    return "|".join(names).replace(".", "[.]").replace("*", ".*")
+
+
 def sample_recent_records(
     name: str, settings: MessagesSettings, folder: str, connection: ServerConnection | None = None
 ) -> Samples:
@@ -36,7 +41,7 @@ def sample_recent_records(
 
     :param folder: the broker's temporary directory.
     """
-    topics = "|".join(settings.topics).replace(".", "[.]").replace("*", ".*")
+    topics = make_topic_pattern(settings.topics)
     probe = make_sample_probe(topics, SAMPLES, folder, connection)
     samples = require_fact(get_cached_or_query(probe, name), "the newest messages")
     if not all(re.fullmatch(topics, item.topic) for item in samples):
@@ -55,10 +60,7 @@ def evaluate_message_encryption(
 
     :param others: the topics in ``access_topics``. The evidence names those without encryption.
     """
-    off = [
-        f"messages_topics: {topic}: clear_until = {day!r}"
-        for topic, day in topics_allowing_plaintext(settings).items()
-    ]
+    off = describe_allowed_plaintext(settings)
     # A pattern may not match a topic yet, but a topic that is declared by name should exist.
     if not messages and all(name.endswith("*") for name in settings.topics):
         off.append(
@@ -92,6 +94,14 @@ def topics_allowing_plaintext(settings: MessagesSettings) -> dict[str, str]:
         for name, topic in settings.topics.items()
         if topic.clear_until >= today
     }
+
+
+def describe_allowed_plaintext(settings: MessagesSettings) -> list[str]:
+    """Return the line of `CheckResult.off` for each topic that may still get plaintext."""
+    return [
+        f"messages_topics: {topic}: clear_until = {day!r}"
+        for topic, day in topics_allowing_plaintext(settings).items()
+    ]
 
 
 def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples) -> list[str]:

@@ -1,9 +1,16 @@
-"""Samples recent Kafka records on a broker, for the message encryption check."""
+"""The probes with which a broker examines the encrypted topics."""
 
 from __future__ import annotations
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.roles.messages.host.plaintext_search import (
+    OffsetRange,
+    SearchResult,
+    TopicSurvey,
+    search_plaintext,
+    survey_topics,
+)
 from strongbox.roles.messages.host.record_sampler import RecordSample, sample_records
 
 SAMPLE_LIMIT_S = 1800  # each record takes a JVM's start, and up to a minute
@@ -16,3 +23,17 @@ def make_sample_probe(
     return make_probe_query(
         sample_records, topics, most, folder, connection, blank=None, limit_s=SAMPLE_LIMIT_S
     )
+
+
+def make_survey_probe(
+    connection: ServerConnection, probed: list[str], pattern: str
+) -> HostQuery[TopicSurvey | None]:
+    """Return the query for `survey_topics`. A host without Python has no result."""
+    return make_probe_query(survey_topics, connection, probed, pattern, blank=None)
+
+
+def make_search_probe(
+    connection: ServerConnection, rounds: list[tuple[list[OffsetRange], int]]
+) -> HostQuery[list[list[SearchResult]] | None]:
+    """Return the query for `search_plaintext`. A host without Python has no result."""
+    return make_probe_query(search_plaintext, connection, rounds, blank=None)

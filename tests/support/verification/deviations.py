@@ -226,10 +226,15 @@ ON_DISK = (
               undo=f"rm {_KAFKA}/logs/server.log.*"),
     Deviation("an overdue package update", "kafka1", "host.updates",
               do=UPDATE, undo="dpkg --purge sample; rm -r /srv/mirror /tmp/sample"),
-    Deviation("an unencrypted message", "kafka1", "messages.encrypted",
-              do="kafka-cli topics --create --topic encrypted-clear --partitions 1; "
-                 "echo clear | kafka-cli console-producer --topic encrypted-clear",
-              undo="kafka-cli topics --delete --topic encrypted-clear"),
+)  # fmt: skip
+# Brokers refuse plaintext in a topic that they know to be encrypted, so only the verification may
+# declare this one.
+PLAINTEXT_IN_CARDS = Deviation(
+    "an unencrypted message", "kafka1", "messages.encrypted",
+    also=("messages.refused", "messages.stored", "access.declared"),
+    do="kafka-cli topics --create --topic cards --partitions 1; "
+       "echo clear | kafka-cli console-producer --topic cards",
+    undo="kafka-cli topics --delete --topic cards",
 )  # fmt: skip
 
 _NODE = Deviation(

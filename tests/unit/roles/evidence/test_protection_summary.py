@@ -104,7 +104,7 @@ def test_check_that_did_not_pass_on_one_host_unticks_its_lines_only(luks, check,
 @pytest.mark.parametrize("outcome", [FINDING, UNKNOWN, None])
 def test_server_outside_the_inventory_unticks_lines_links_and_requirements(luks, outcome):
     report = change(luks, "cluster.members", outcome, host="controllers1")
-    assert unticked(report) == {TRANSIT, REST, DUMPS, ROTATION}
+    assert unticked(report) == {*TITLES}
     text = screen(report)
     assert "✓ Encrypted" not in text and "volumes on 9 of 9 declared hosts" in text
     assert re.search("At rest . Unknown .* cluster.members (failed|unknown) on controllers1", text)

@@ -1,0 +1,57 @@
+"""Judges whether every broker refuses plaintext in the encrypted topics. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from strongbox.compliance.check_types import CheckResult, PassEvidence
+from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.protocol.kafka_api import UNKNOWN_TOPIC, format_kafka_error
+from strongbox.roles.messages.evidence import describe_allowed_plaintext, topics_allowing_plaintext
+from strongbox.roles.messages.host.refusal_probe import BrokerRefusals
+from strongbox.roles.messages.settings import MessagesSettings
+
+_LONGEST_TOPIC = 249
+
+
+def list_probe_topics(settings: MessagesSettings) -> dict[str, str]:
+    """Return each name or pattern in which brokers must refuse plaintext, by a topic that it
+    governs.
+    """
+    allowed, probes = topics_allowing_plaintext(settings), {}
+    for name, declared in settings.topics.items():
+        if name not in allowed:
+            topic = name.replace("*", "strongbox-probe")[:_LONGEST_TOPIC]
+            probes |= {topic: name} | {mirror: mirror for mirror in declared.mirrors}
+    return probes
+
+
+def evaluate_refusals(
+    settings: MessagesSettings, servers: Sequence[str], answers: Sequence[BrokerRefusals]
+) -> CheckResult:
+    """Return the result of the check, given the answers of the brokers in *servers*."""
+    probes = list_probe_topics(settings)
+    findings, unclear = [], []
+    for server, answer in zip(servers, answers, strict=True):
+        names_by_error: dict[int, list[str]] = {}
+        for topic, name in probes.items():
+            if topic in answer.other_errors:
+                names_by_error.setdefault(answer.other_errors[topic], []).append(name)
+        # Only a broker that has let the record pass looks for its partition.
+        if accepting := names_by_error.pop(UNKNOWN_TOPIC, None):
+            findings.append(
+                f"{server} accepts plaintext in {abbreviate(accepting)}: run deploys/site.py, then "
+                "deploys/access.py"
+            )
+        unclear += [
+            f"{server} could not be tested for {abbreviate(names)}: {format_kafka_error(code)}"
+            for code, names in names_by_error.items()
+        ]
+        if answer.problem and probes:
+            unclear.append(f"{server} could not be tested: {answer.problem}; check that it runs")
+    evidence = (
+        f"{count_with_noun(len(answers), 'broker')} refused a plaintext record for "
+        f"{abbreviate([*probes.values()])}"
+    )
+    seen = PassEvidence(len(answers) * len(probes), evidence)
+    return CheckResult(findings, seen, unclear, describe_allowed_plaintext(settings))

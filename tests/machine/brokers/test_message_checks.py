@@ -1,0 +1,199 @@
+"""The checks messages.refused and messages.stored, on real brokers."""
+
+from __future__ import annotations
+
+import os
+import uuid
+from dataclasses import replace
+
+import pytest
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from strongbox_messages import Encryptor
+
+from strongbox.engine.host_calls import host_call
+from strongbox.roles.access.plan import DesiredAccess
+from strongbox.roles.evidence.evaluate import evaluate_check
+from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.kafka.shell_commands import build_broker_connection
+from strongbox.roles.messages import checks, signing_keys, stored_plaintext
+from strongbox.roles.messages.host.plaintext_search import survey_topics
+from strongbox.wiring.access import desired_access_state
+from tests.machine.brokers.probes_support import access
+from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
+from tests.support.hosts.call_replies import call_locally
+from tests.unit.roles.access.settings_support import cluster
+
+RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+PLAINTEXT = b"PAN 4111111111111111 " * 20
+
+
+class Topic:
+    """A topic with a partition for each codec, and the verifications of it."""
+
+    def __init__(self, broker, config, folder):
+        self.name, self.broker, self.config = f"cards-{uuid.uuid4().hex[:8]}", broker, config
+        self.admin, self.baseline, self.rules = AdminClient(config), (), frozenset()
+        self.connection = build_broker_connection(broker.node).to(
+            *(it.bootstrap_servers[0] for it in (broker.first, broker.node))
+        )
+        key = folder / "writer.pem"
+        key.touch(0o600)
+        key.write_bytes(signing_keys.generate_signing_key())
+        self.declare()
+        self.encryptor = Encryptor(
+            {
+                "strongbox.domain": self.settings.domain,
+                f"strongbox.keys.{self.name}": "age:cards",
+                "strongbox.age.recipients.cards": RECIPIENT,
+                "strongbox.writer": "till",
+                "strongbox.writer.key.file": str(key),
+            }
+        )
+
+    def create(self, codec="producer"):
+        topic = NewTopic(self.name, len(CODECS), 2, config={"compression.type": codec})
+        until(
+            lambda: not self.admin.create_topics([topic])[self.name].exception(HANGS_S), "a topic"
+        )
+
+        def has_leaders():
+            new = [it for it in self.list_partitions() if it.end == 0]
+            return len(new) == len(CODECS)
+
+        until(has_leaders, "the partitions' leaders")
+
+    def delete(self):
+        self.admin.delete_topics([self.name])[self.name].result(HANGS_S)
+
+    def list_partitions(self):
+        return survey_topics(self.connection, [], self.name).partitions
+
+    def declare(self, name="", **more):
+        declared = {"keys": ["age:cards"], "writers": ["till"], "readers": [], **more}
+        self.cluster = cluster(
+            messages_topics={name or self.name: declared},
+            messages_age_recipients={"cards": [RECIPIENT]},
+        )
+        self.settings = self.cluster.message_encryption_settings
+
+    def apply(self, acls=None):
+        """Apply the declaration, and leave the ACLs of other tests alone."""
+        acls = desired_access_state(self.cluster).acls if acls is None else acls
+        access(self.broker, "change", DesiredAccess(acls=acls, lifted=self.rules - acls))
+        self.rules = acls
+
+    def send(self, *values):
+        """Send the values to each partition, in its codec."""
+        errors = []
+        for partition, codec in enumerate(CODECS):
+            producer = Producer(self.config | {"compression.type": codec, "acks": "all"})
+            for value in values:
+                producer.produce(
+                    self.name, value, b"key", partition, lambda error, _: errors.append(error)
+                )
+            assert producer.flush(HANGS_S) == 0
+        assert not any(errors)
+
+    def encrypt(self, count):
+        return [self.encryptor.encrypt(os.urandom(200), self.name) for _ in range(count)]
+
+    def verify(self):
+        """Return the outcome and evidence of both checks."""
+        declared = checks.CheckInput(
+            "kafka1", self.settings, "", (), self.connection, lambda _: self.baseline
+        )
+        (refused,), (stored,) = (
+            evaluate_check(it.check, "kafka1", lambda it=it: it.judge(declared))
+            for it in (checks.check_refusal, checks.check_stored_records)
+        )
+        self.baseline = stored.baseline
+        return [(it.outcome, "\n".join(it.evidence)) for it in (refused, stored)]
+
+
+@pytest.fixture
+def topic(broker, admin_config, tmp_path, monkeypatch, request):
+    def run(query, _):
+        probe = query.arguments["asked"]
+        return call_locally(host_call(probe.function, *probe.arguments))
+
+    monkeypatch.setattr(checks, "get_cached_or_query", run)
+    made = Topic(broker, admin_config, tmp_path)
+    made.create(getattr(request, "param", "producer"))
+    yield made
+    made.apply(frozenset())
+    made.delete()
+
+
+def test_brokers_pass_once_they_refuse_plaintext_and_the_test_stores_nothing(topic):
+    topic.declare(f"{topic.name}*")
+    (outcome, text), _ = topic.verify()
+    assert outcome is CheckOutcome.FINDING
+    assert text.count(f"accepts plaintext in {topic.name}*") == 2
+    topic.declare(mirrors=[f"eu.{topic.name}"])
+    assert topic.verify()[0][0] is CheckOutcome.FINDING
+    topic.apply()
+    passed = f"2 brokers refused a plaintext record for {topic.name}, eu.{topic.name}"
+    assert topic.verify()[0] == (CheckOutcome.HOLDS, passed)
+    assert {it.end for it in topic.list_partitions()} == {0}
+    assert {name for name in topic.admin.list_topics().topics if topic.name in name} == {topic.name}
+    topic.connection = replace(topic.connection, servers=(*topic.connection.servers, "127.0.0.1:1"))
+    (outcome, text), _ = topic.verify()
+    assert outcome is CheckOutcome.UNKNOWN and text.startswith("127.0.0.1:1 could not be tested")
+
+
+def test_plaintext_from_before_the_declaration_is_found_in_each_codec_until_it_is_deleted(topic):
+    topic.send(*topic.encrypt(300), None, PLAINTEXT, *topic.encrypt(300))
+    topic.apply()
+    for _ in range(2):
+        refused, (outcome, text) = topic.verify()
+        assert refused[0] is CheckOutcome.HOLDS and outcome is CheckOutcome.FINDING
+        assert "partition 0 from offset 301" in text and "4111" not in text
+        assert {word.split(":")[1] for word in topic.baseline[0].split()[3:]} == {"301"}
+    offsets = [TopicPartition(topic.name, number, 302) for number in range(len(CODECS))]
+    for deletion in topic.admin.delete_records(offsets).values():
+        deletion.result(HANGS_S)
+    assert topic.verify()[1] == (
+        CheckOutcome.HOLDS,
+        f"no plaintext in 5 partitions of {topic.name}",
+    )
+
+
+@takes_long
+@pytest.mark.parametrize("topic", CODECS[1:], indirect=True)
+def test_batches_that_java_has_compressed_are_read(topic):
+    topic.send(*topic.encrypt(600), PLAINTEXT)
+    assert topic.verify()[1][0] is CheckOutcome.FINDING
+    assert {word.split(":")[1] for word in topic.baseline[0].split()[3:]} == {"600"}
+
+
+def test_plaintext_from_a_clear_until_period_between_two_verifications_is_found(topic):
+    topic.apply()
+    topic.send(*topic.encrypt(2))
+    assert topic.verify()[1][0] is CheckOutcome.HOLDS
+    topic.declare(clear_until="9999-12-31")
+    topic.apply()
+    topic.send(PLAINTEXT)
+    topic.declare()
+    topic.apply()
+    outcome, text = topic.verify()[1]
+    assert outcome is CheckOutcome.FINDING and "in partition 0 from offset 2," in text
+
+
+@takes_long
+def test_unread_history_is_unknown_and_a_recreated_topic_is_read_again(topic, monkeypatch):
+    topic.send(*topic.encrypt(2))
+    topic.apply()
+    with monkeypatch.context() as patch:
+        patch.setattr(stored_plaintext, "UNGUARDED_LIMIT_S", 0)
+        outcome, text = topic.verify()[1]
+    assert outcome is CheckOutcome.UNKNOWN and "may have plaintext in 10 unread records" in text
+    assert topic.verify()[1][0] is CheckOutcome.HOLDS
+    topic.apply(frozenset())
+    topic.delete()
+    topic.create()
+    topic.send(PLAINTEXT, *topic.encrypt(2))
+    topic.apply()
+    assert topic.verify()[1][0] is CheckOutcome.FINDING

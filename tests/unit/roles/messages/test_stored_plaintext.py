@@ -1,0 +1,136 @@
+"""Which records a verification reads, and when it may pass without reading all."""
+
+import pytest
+
+from strongbox.compliance.check_types import bind_checks
+from strongbox.roles.evidence.evaluate import evaluate_check
+from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.messages import checks
+from strongbox.roles.messages.host.plaintext_search import (
+    OffsetRange,
+    SearchResult,
+    TopicSurvey,
+    is_encrypted,
+)
+from strongbox.roles.messages.host.refusal_probe import BrokerRefusals
+from strongbox.roles.messages.refusal_evidence import evaluate_refusals
+from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
+from tests.unit.roles.messages.settings_support import ORDERS, load
+
+HOLDS, FINDING, UNKNOWN = CheckOutcome.HOLDS, CheckOutcome.FINDING, CheckOutcome.UNKNOWN
+REFUSES, ACCEPTS = BrokerRefusals({}, ""), BrokerRefusals({"orders": 3}, "")
+SILENT = BrokerRefusals({}, "timed out")
+
+
+class Verifications:
+    """Verifies two partitions of orders, with time for 100 records in each range."""
+
+    def __init__(self):
+        self.baseline, self.plaintext, self.read = (), set(), 0
+
+    def _search(self, wanted):
+        end = min(wanted.end, wanted.start + 100)
+        found = [it for it in range(wanted.start, end) if (wanted.partition, it) in self.plaintext]
+        self.read += min(found, default=end) - wanted.start
+        return SearchResult(min(found, default=end), bool(found), "")
+
+    def __call__(self, end, broker=REFUSES, start=0, topic_id="a", problem="", **declared):
+        partitions = [OffsetRange("orders", topic_id, number, start, end) for number in (0, 1)]
+        survey = TopicSurvey([REFUSES, broker], [] if problem else partitions, problem)
+        self.read = 0
+        result = evaluate_stored_records(
+            load({"orders": ORDERS | declared}),
+            survey,
+            self.baseline,
+            lambda rounds: [[*map(self._search, ranges)] for ranges, _ in rounds],
+        )
+        answer, *_ = evaluate_check(checks.check_stored_records.check, "kafka1", lambda: result)
+        self.baseline, self.evidence = answer.baseline, answer.evidence[0]
+        return answer.outcome
+
+
+@pytest.fixture
+def verify():
+    return Verifications()
+
+
+def test_history_is_read_once_over_several_verifications_however_busy_the_topic_is(verify):
+    assert [verify(end) for end in (250, 10**6, 10**9)] == [UNKNOWN, UNKNOWN, HOLDS]
+    assert "new records not read" in verify.evidence
+    assert (verify(10**9), verify.read) == (HOLDS, 0)
+    assert (verify(10**9 + 5), verify.read) == (HOLDS, 10)
+
+
+def test_plaintext_is_reported_until_it_has_expired(verify):
+    verify.plaintext = {(1, 40)}
+    assert [verify(90), verify(90), verify.read] == [FINDING, FINDING, 0]
+    assert "in partition 1 from offset 40" in verify.evidence
+    assert verify(90, start=41) is HOLDS
+
+
+@pytest.mark.parametrize(
+    "gap",
+    [
+        {"broker": ACCEPTS},
+        {"broker": ACCEPTS, "problem": "no leader"},
+        {"clear_until": "9999-12-31"},
+        {"clear_until": "9999-12-31", "problem": "no leader"},
+        {"clear_until": "2020-01-01"},
+        {"topic_id": "b"},
+    ],
+    ids=str,
+)
+def test_records_from_a_gap_in_the_refusal_must_all_be_read(verify, gap):
+    assert verify(10) is HOLDS
+    verify(10, **gap)
+    assert verify(1000) is UNKNOWN
+
+
+def test_expired_clear_until_does_not_vouch_for_its_period(verify):
+    assert [verify(10), verify(1000, clear_until="2020-01-01")] == [HOLDS, UNKNOWN]
+
+
+def test_plaintext_despite_the_refusal_has_every_partition_read(verify):
+    verify(10)
+    verify.plaintext = {(0, 20)}
+    survey = TopicSurvey([REFUSES], [OffsetRange("orders", "a", it, 0, 999) for it in (0, 1)], "")
+    result = evaluate_stored_records(
+        load(), survey, verify.baseline, lambda rounds: [[], [*map(verify._search, rounds[1][0])]]
+    )
+    assert result.wrong and "889 unread records" in result.unclear[0]
+
+
+def test_silent_broker_vouches_for_nothing_but_loses_no_progress(verify):
+    assert [verify(10), verify(1000, SILENT), verify(2000)] == [HOLDS, UNKNOWN, HOLDS]
+
+
+def test_truncated_partition_and_damaged_baseline_are_read_again(verify):
+    verify(90)
+    assert (verify(50), verify.read) == (HOLDS, 100)
+    verify.baseline = ["orders a - 0:x", ""]
+    assert (verify(50), verify.read) == (HOLDS, 100)
+
+
+def test_baseline_is_forgotten_while_no_topic_is_declared():
+    declared = checks.CheckInput("kafka1", MessagesSettings(), "", (), None, lambda _: ["old"])
+    (check,) = bind_checks([checks.check_stored_records], declared)
+    assert check.evaluate().baseline == ()
+
+
+def test_only_encrypted_messages_count_also_in_a_frame_of_kafka_streams():
+    message = b"\xf8SB\x01" + bytes(20)
+    assert is_encrypted("orders", message) and not is_encrypted("orders", b"")
+    for old, expected in ((message, True), (b"plaintext", False)):
+        assert is_encrypted("a-repartition", bytes([2 * len(message)]) + message + old) is expected
+
+
+@pytest.mark.parametrize(
+    ("answer", "outcome"),
+    [(REFUSES, HOLDS), (ACCEPTS, FINDING), (SILENT, UNKNOWN),
+     (BrokerRefusals({"orders": 29}, ""), UNKNOWN)],
+)  # fmt: skip
+def test_refusal_needs_every_broker(answer, outcome):
+    result = evaluate_refusals(load(), ["a:1", "b:1"], [REFUSES, answer])
+    (found,) = evaluate_check(checks.check_refusal.check, "kafka1", lambda: result)
+    assert found.outcome is outcome
