@@ -18,7 +18,8 @@ def list_probe_topics(settings: MessagesSettings) -> dict[str, str]:
     """Return each name or pattern in which brokers must refuse plaintext, by a topic that it
     governs.
     """
-    allowed, probes = topics_allowing_plaintext(settings), {}
+    allowed = topics_allowing_plaintext(settings)
+    probes: dict[str, str] = {}
     for name, declared in settings.topics.items():
         if name not in allowed:
             topic = name.replace("*", "strongbox-probe")[:_LONGEST_TOPIC]

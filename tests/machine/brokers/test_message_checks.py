@@ -21,7 +21,6 @@ from strongbox.roles.messages.host.plaintext_search import survey_topics
 from strongbox.wiring.access import desired_access_state
 from tests.machine.brokers.probes_support import access
 from tests.support.execution.speed import HANGS_S, until
-from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
 from tests.unit.roles.access.settings_support import cluster
 
@@ -161,7 +160,6 @@ def test_plaintext_from_before_the_declaration_is_found_in_each_codec_until_it_i
     )
 
 
-@takes_long
 @pytest.mark.parametrize("topic", CODECS[1:], indirect=True)
 def test_batches_that_java_has_compressed_are_read(topic):
     topic.send(*topic.encrypt(600), PLAINTEXT)
@@ -182,7 +180,6 @@ def test_plaintext_from_a_clear_until_period_between_two_verifications_is_found(
     assert outcome is CheckOutcome.FINDING and "in partition 0 from offset 2," in text
 
 
-@takes_long
 def test_unread_history_is_unknown_and_a_recreated_topic_is_read_again(topic, monkeypatch):
     topic.send(*topic.encrypt(2))
     topic.apply()

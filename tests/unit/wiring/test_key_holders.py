@@ -32,7 +32,7 @@ def list_access(verified):
 
 
 def find_table(verified):
-    return re.search(r'(?s)</header>\s*<h2>Who can read.*?</table>', verified.as_html(""))[0]
+    return re.search(r"(?s)</header>\s*<h2>Who can read.*?</table>", verified.as_html(""))[0]
 
 
 def test_each_kind_of_data_has_its_keys_and_named_holders(site):
