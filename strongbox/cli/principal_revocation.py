@@ -36,6 +36,7 @@ from strongbox.roles.connect.host.operator_revocations import (
 )
 from strongbox.roles.kafka.principal_mapping import ExternalApplication
 from strongbox.roles.kafka.scram_user_settings import ScramUser
+from strongbox.roles.messages.offboarding import describe_access_after_revocation
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.client_keys import ClientKeys
 from strongbox.roles.tls.pki.trust_anchor import TrustError
@@ -80,6 +81,7 @@ class RevocationResult:
     :param unchecked: the servers that could not be asked whether it is a super user.
     :param workers: the Connect workers that now reject it.
     :param silent_brokers: ``host:port`` of the skipped brokers, which were not asked for ACLs.
+    :param still_held: lines on its access to message keys, which no ACL withdraws.
     """
 
     principal: str
@@ -93,6 +95,7 @@ class RevocationResult:
     unchecked: Sequence[str] = ()
     workers: Sequence[str] = ()
     silent_brokers: Sequence[str] = ()
+    still_held: Sequence[str] = ()
 
 
 def revoke_principal(
@@ -118,7 +121,9 @@ def revoke_principal(
         result = _enforce_revocation(hosts, found, brokers[brokers.index(broker) :], dry, skipped)
     if not dry:
         _delete_client_records(hosts.cluster, result)
-    return result
+    cluster, settings = hosts.cluster.name, hosts.cluster.message_encryption_settings
+    held = describe_access_after_revocation(cluster, settings, result.principal, result.before)
+    return replace(result, still_held=held)
 
 
 def _look_up_principal(cluster: Cluster, name: str, operator: bool) -> RevocationResult:

@@ -180,6 +180,8 @@ def _block_or_unblock_name(
         click.echo(f"it {verb} at the Connect REST API of {', '.join(done.workers)}")
     if not dry:
         click.echo("commit ca/ and ca-trust/, which has the revocation list")
+    for line in done.still_held:
+        click.echo(replace_inventory_placeholder(line))
     click.echo("next, to give its owner new credentials:")
     for line in principal_revocation.list_credential_reissue_steps(done):
         click.echo(f"  {replace_inventory_placeholder(line)}")

@@ -8,6 +8,8 @@ Examples:
     pyinfra INVENTORY deploys/access.py --data access_delete_topics=bills
 """
 
+from functools import partial
+
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
@@ -18,6 +20,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
 from strongbox.roles.access.operations import _plan_access_of_new_cluster
 from strongbox.roles.kafka import deploy as kafka
+from strongbox.roles.messages.offboarding import describe_access_after_acl_removal
 from strongbox.roles.tls.restore_gate import open_restore_gate
 from strongbox.runtime.deploy_startup import _has_broker_unit, begin_deploy
 from strongbox.services.broker_confirmation import Confirmation, require_confirmations
@@ -43,7 +46,9 @@ def access() -> None:
     connections = build_broker_connections(cluster)
     deferred: list[Confirmation] = []
     restore_revocation_list_and_acls(revoked, connections, in_kafka=False, deferred=deferred)
-    apply_declared_access(desired, connections, deferred, cluster.any_host.access.acls)
+    messages = cluster.message_encryption_settings
+    advise = partial(describe_access_after_acl_removal, cluster.name, messages)
+    apply_declared_access(desired, connections, deferred, cluster.any_host.access.acls, advise)
     context = get_host_context(cluster, host.name)
     broker = context.broker if host.name in cluster.brokers else None
     sizes = (

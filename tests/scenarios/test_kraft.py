@@ -185,7 +185,9 @@ def test_reader_that_leaves_the_files_is_cut_off(cluster):
         assert removal in refusal and can_read()
         program, *words = shlex.split(re.findall(r"To approve them, run: (.*)", refusal)[-1])
         assert program == "strongbox"
-        cluster.strongbox(*words)
+        done = cluster.python("-m", "strongbox", *words)
+        output = done.stdout + done.stderr
+        assert done.returncode == 0 and f"{READER} may still hold" in output, output
     assert not can_read()
     cluster.declare(messages_topics=None)
     cluster.deploy("access")
@@ -350,6 +352,7 @@ def test_verify(cluster):
         (cluster.hosts, ("audit.chain",)),
         (cluster.brokers, ("wire.password", "oidc.applications")),
         (["kafka1"], ("access.declared", "messages.encrypted")),
+        (["kafka1"], ("messages.refused", "messages.stored")),
         (["connect1"], ("connect.declared", "connect.rest", "connect.secrets")),
     ):
         assert {(check, host) for check in checks for host in hosts} - passed == set()

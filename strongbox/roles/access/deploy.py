@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from pyinfra import host, state
 
 from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.operations import (
     add_missing_acls,
     fetch_access_diff,
@@ -43,12 +44,14 @@ def apply_declared_access(
     connections: BrokerConnections,
     deferred: list[Confirmation] | None = None,
     declared_acls: Mapping[str, PrincipalAcls] | None = None,
+    advise_on_removal: Callable[[Sequence[Acl]], list[str]] = lambda _: [],
 ) -> None:
     """Apply the declared topics, ACLs and quotas through one broker. Call on every host.
 
     :param connections: by broker name, the connection details with which it reaches all brokers.
     :param deferred: see `require_confirmations`.
     :param declared_acls: access_acls, for the advice on how to keep an ACL.
+    :param advise_on_removal: returns what the operator must do once some ACLs are removed.
     """
     name = _select_broker(connections)
     if not name:
@@ -62,6 +65,7 @@ def apply_declared_access(
             question=connections[name],
             wanted=wanted,
             declared=declared_acls or {},
+            advise_on_removal=advise_on_removal,
         )
         confirm = partial(_confirm_access, "the topics, ACLs and quotas", wanted, connections)
         require_confirmations([*_get_confirmations_awaiting_acls(), confirm], deferred)

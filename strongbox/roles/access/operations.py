@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import filterfalse
 from typing import Any
@@ -32,6 +32,7 @@ from strongbox.engine.run_options import (
 from strongbox.operator_io._change import Change
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.acl_declarations import describe_how_to_keep_acls
 from strongbox.roles.access.acl_format import _list_access_changes
 from strongbox.roles.access.encryption_rules import is_encryption_rule
@@ -155,11 +156,15 @@ def change_access(
 
 @operation()
 def sync_topics_acls_quotas(
-    question: ServerConnection, wanted: DesiredAccess, declared: Mapping[str, PrincipalAcls]
+    question: ServerConnection,
+    wanted: DesiredAccess,
+    declared: Mapping[str, PrincipalAcls],
+    advise_on_removal: Callable[[Sequence[Acl]], list[str]],
 ) -> Commands:
     """Create, change and delete topics, ACLs and quotas until they are as declared.
 
     + declared: access_acls, for the advice on how to keep an ACL
+    + advise_on_removal: returns what the operator must do once these ACLs are removed
     """
     try:
         diff = fetch_access_diff(host.name, question, wanted)
@@ -184,6 +189,8 @@ def sync_topics_acls_quotas(
     if diff.changes:
         holder, approved = lock_holder_pid(host), list_texts_approved_for_host(diff.pending)
         yield CallCommand(make_access_change_call(question, wanted, holder, diff.lasts_s, approved))
+        for step in advise_on_removal(diff.removed_acls):
+            add_next_step(step)
     if diff.replicas:
         yield FunctionCommand(
             fail_operation, ("everything is as declared except replication factors: see above",), {}

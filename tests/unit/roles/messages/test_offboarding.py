@@ -6,7 +6,6 @@ from subprocess import CalledProcessError
 from urllib.error import HTTPError
 
 import pytest
-from strongbox.roles.messages.vault_setup import message_policy_name, render_message_vault_setup
 
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.messages.kms_vault_policies import build_message_vault_policies
@@ -14,6 +13,7 @@ from strongbox.roles.messages.offboarding import (
     describe_access_after_acl_removal,
     describe_access_after_revocation,
 )
+from strongbox.roles.messages.vault_setup import message_policy_name, render_message_vault_setup
 from tests.support.key_services.vault import as_printed
 from tests.unit.custody_support import bao as bao
 from tests.unit.roles.messages.settings_support import AGE, ARN, ORDERS, load
