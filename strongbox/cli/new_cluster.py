@@ -7,7 +7,7 @@ import os
 import secrets
 import shlex
 import shutil
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, chdir, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -21,13 +21,10 @@ from strongbox.cli.command_group import CliError
 from strongbox.cli.common import load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
-from strongbox.engine.host_identity import CONFIRM_SETTING, IDENTITY_SETTING
 from strongbox.operator_io import _prompts, atomic_write, git
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.operator_io.suggested_commands import format_flag
 from strongbox.project import declaration, kafka_archive, ssh_aliases
-from strongbox.project.host_survey import HostSurvey
 from strongbox.project.kafka_archive import ArchiveSource
 from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.custody import age_identity
@@ -106,8 +103,7 @@ def create_cluster(
     layout = declaration.describe_layout(
         len(controllers), brokers, len(hosts), dialog.uses_zookeeper
     )
-    tpm_hosts = [host.name for host in hosts if host.uses_tpm]
-    _print_next_steps(folder, layout, key_notes, application, tpm_hosts)
+    _print_next_steps(folder, layout, key_notes, application)
 
 
 def _reject_existing_cluster(folder: Path) -> None:
@@ -158,10 +154,9 @@ def _survey_and_confirm_hosts(
     with_disks = [dialog.choose_disks(host, surveys[host.target].disks) for host in named]
     dialog.confirm_weaker_settings(with_disks)
     click.echo(format_proposal(with_disks))
-    hosts = _propose_tpms(with_disks, surveys, dialog.can_ask)
     if dialog.can_ask and not _prompts.confirm(f"Create {name} with these hosts?", default=True):
         raise CliError("nothing was created")
-    return hosts
+    return with_disks
 
 
 def _provide_keys(files: _KeyFiles, undo: ExitStack) -> tuple[dict[str, object], list[str]]:
@@ -196,22 +191,6 @@ def _validate_and_create_cas(staging: Path, inventory: str) -> None:
         if problems := archive_problems(cluster):
             raise CliError("\n".join(problems))
         create_missing_cas(cluster)
-
-
-def _propose_tpms(
-    hosts: list[declaration.NewHost], surveys: Mapping[SshTarget, HostSurvey], can_ask: bool
-) -> list[declaration.NewHost]:
-    """Return the hosts, of which those with a TPM use it unless the operator declines."""
-    names = [host.name for host in hosts if surveys[host.target].has_tpm]
-    if not names:
-        return hosts
-    click.echo(
-        f'TPM found on {", ".join(names)}: with {IDENTITY_SETTING} = "tpm2", a copy of a host\'s '
-        "disks gets no secret, unless it includes a virtual TPM (`strongbox help host-identity`)"
-    )
-    if can_ask and not _prompts.confirm("Have hosts prove their identity with it?", default=True):
-        return hosts
-    return [replace(host, uses_tpm=host.name in names) for host in hosts]
 
 
 def _take_passphrase_from_environment() -> bool:
@@ -313,11 +292,10 @@ def _accept_existing(new: Path, existing: Path) -> None:
 
 
 def _print_next_steps(
-    folder: Path, layout: str, notes: Sequence[str], application: str | None, tpms: Sequence[str]
+    folder: Path, layout: str, notes: Sequence[str], application: str | None
 ) -> None:
     steps = [] if folder == Path.cwd() else [f"cd {shlex.quote(os.path.relpath(folder))}"]
-    enroll = f" {format_flag(CONFIRM_SETTING)} {shlex.quote(','.join(tpms))}" if tpms else ""
-    steps.append(f"strongbox run site{enroll}  # add --dry --diff for a preview")
+    steps.append("strongbox run site  # add --dry --diff for a preview")
     if application:
         steps += ["strongbox run access", f"strongbox clients issue {application}"]
     steps.append("strongbox readiness  # what production still needs")

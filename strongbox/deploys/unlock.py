@@ -3,10 +3,10 @@
 Run it for any host that returns, also without LUKS: it delivers the revocations that the host
 has missed, waits until the services serve, and ends with the next step if the host lacks more.
 Formats nothing. Keys are passed on the standard input of the command that opens the volume, and are
-not stored on the host. skip_hosts skips a host that is unreachable. A new host that has taken
-over volumes first gets its packages and kernel settings; starting services is then left to
-deploys/site.py. See `strongbox help volumes` and, for disks that were restored from snapshots,
-`strongbox help backup`.
+not stored on the host. For a locked host without a TPM, it asks for the fingerprint on that host's
+console. skip_hosts skips a host that is unreachable. A new host that has taken over volumes first
+gets its packages and kernel settings; starting services is then left to deploys/site.py. See
+`strongbox help volumes` and, for disks that were restored from snapshots, `strongbox help backup`.
 
 Examples:
     pyinfra INVENTORY deploys/unlock.py
@@ -43,6 +43,7 @@ from strongbox.services._awaited_services import require_services_checked
 from strongbox.services.restored_metadata import keep_newest_metadata
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
+from strongbox.wiring.live_hosts import refuse_live_hosts
 from strongbox.wiring.missed_work import advise_on_missed_work, prefetch_missed_work
 from strongbox.wiring.replaced_hosts import find_replaced_hosts
 from strongbox.wiring.restored_quorums import list_restored_quorums
@@ -56,13 +57,15 @@ def unlock(*, reports_missed_work: bool = True) -> None:
     A host gets its disk keys only if all of this holds:
 
     - Its SSH host key is known (`runtime.preflight`, before pyinfra connects).
-    - If its TPM is enrolled, it proves that key (`engine.host_identity`, in `begin_deploy`).
+    - It proves its pin, or the fingerprint on its console (`engine.host_identity`, in
+      `begin_deploy`). In that case, no other host reaches its services (`refuse_live_hosts`).
     - The folder has the hosts' current key backups (`wiring.prechecks.stale_folder`, there too).
     - It is not revoked (`runtime._membership_steps`, there too).
     - Its LUKS headers are authentic (`roles.volumes.keys.header_authentication`, when unlocking).
     """
     cluster = begin_deploy()
     context = get_host_context(cluster, host.name)
+    refuse_live_hosts(cluster)
     if are_disks_restored(context.volumes):
         _open_restored_disks(context)
         return
@@ -95,6 +98,7 @@ def _open_restored_disks(context: HostContext) -> None:
     harden_kernel(context.hardening)
     close_restore_gate(build_revocation_scope(context.cluster))
     open_restored_volumes(context.volumes)
+    volumes.pin_host(context.volumes, is_unlock=True)
     for quorum in host.loop(list_restored_quorums(context)):  # type: ignore[no-untyped-call]
         keep_newest_metadata(quorum)
 

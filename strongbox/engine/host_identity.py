@@ -1,8 +1,9 @@
-"""Decides which hosts must prove their identity, and reads the certificates pinned for them.
+"""Reads the certificates that are pinned for hosts, and decides which certificate proves a host.
 
 The SSH host key is on the root disk, so a copy of that disk can pose as the host. The key of a
-pinned certificate is sealed by the host's TPM. `ssh_channel` enforces pins, and `host_enrollment`
-creates them. They are found from a host's data, so that no deploy, command or role can omit them.
+pinned certificate is sealed by the host's TPM, or is on an encrypted disk. `ssh_channel` enforces
+pins, and `host_enrollment` creates them. They are found from a host's data, so that no deploy,
+command or role can omit them.
 """
 
 from __future__ import annotations
@@ -10,9 +11,10 @@ from __future__ import annotations
 import hashlib
 import re
 import shlex
-import ssl
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -24,21 +26,42 @@ from pyinfra.connectors.fake import FakeConnector
 from pyinfra.connectors.local import LocalConnector
 from pyinfra.connectors.ssh import SSHConnector
 
+from strongbox.engine import console_fingerprints
+from strongbox.engine.host.disk_identity import CONSOLE_DIGITS
+from strongbox.engine.host.identity_files import (
+    IN_TPM,
+    ON_ROOT_DISK,
+    ON_VOLUME,
+    compute_fingerprint,
+)
 from strongbox.engine.host.tpm_state import TPM_FIXES
 from strongbox.engine.run_options import SessionError
 from strongbox.engine.settings import split_comma_separated
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
 
-IDENTITY_SETTING = "common_host_identity"
 CONFIRM_SETTING = "common_identity_confirm"
+SSH_KEY_SETTING = "volumes_unlock_on_ssh_key"
 #: How a refusal tells the operator to pass the confirmation, which replaces ``{}``.
 BY_REPEATING = "repeat the command with {}"
 BY_UNLOCKING = "run `pyinfra INVENTORY deploys/unlock.py {}`"
 _LONGEST_NAME = 200  # a DNS name can be too long for a file
-# In the confirmation, a host's name may be followed by the pin that is to be replaced.
+# In the confirmation, a host's name may be followed by the pin that is to be replaced, or by the
+# fingerprint on its console.
 _REPLACED_PIN = re.compile(":([0-9a-f]{16}|damaged)$")
+_FROM_CONSOLE = re.compile(f"(.+):({console_fingerprints.PATTERN})")
 _RELAY = "with which a machine that poses as the host could log in to the real one"
+
+
+class Proof(Enum):
+    """Why a run trusts a host's certificate."""
+
+    PIN = auto()
+    #: This run has left its key on the host, just before it rebooted the host.
+    REBOOT = auto()
+    CONSOLE = auto()
+    #: Nothing proves it: see `allow_unlock_on_ssh_key`.
+    SSH_KEY = auto()
 
 
 @dataclass
@@ -51,6 +74,11 @@ class HostPin:
     :param how_to_confirm: `BY_REPEATING`, or another way if this command enrolls no host.
     :param is_waived: the operator has confirmed the host, which is trusted for its SSH key.
     :param proven_on: the SSH transport on which the host has last passed.
+    :param proof: how it has passed.
+    :param substitutes: the fingerprints, or their beginnings, that are trusted while it is locked.
+    :param has_given_fingerprint: the operator has given one of them for this run.
+    :param accepts_ssh_key: the locked host may present any certificate.
+    :param claims_locked: it has failed with another certificate, as a locked host does.
     :param claim: why the host says that it has failed. An impostor can say anything.
     :param refusal: set once the host has failed to present the pinned certificate.
     """
@@ -61,6 +89,11 @@ class HostPin:
     how_to_confirm: str = BY_REPEATING
     is_waived: bool = False
     proven_on: object = None
+    proof: Proof | None = None
+    substitutes: dict[str, Proof] = field(default_factory=dict)
+    has_given_fingerprint: bool = False
+    accepts_ssh_key: bool = False
+    claims_locked: bool = False
     claim: str = ""
     refusal: HostIdentityError | None = None
 
@@ -72,7 +105,45 @@ class HostPin:
     @property
     def fingerprint(self) -> str:
         """The SHA-256 of the certificate."""
-        return hashlib.sha256(ssl.PEM_cert_to_DER_cert(self.certificate)).hexdigest()
+        return compute_fingerprint(self.certificate.encode())
+
+    @cached_property
+    def place(self) -> str:
+        """Where the host keeps the key, as the certificate records it; empty without one."""
+        if not self.certificate:
+            return ""
+        subject = x509.load_pem_x509_certificate(self.certificate.encode()).subject
+        name = subject.rfc4514_string().removeprefix("CN=")
+        return name if name in (ON_VOLUME, ON_ROOT_DISK) else IN_TPM
+
+    def trust_console(self, fingerprint: str) -> None:
+        self.substitutes[fingerprint] = Proof.CONSOLE
+        self.has_given_fingerprint = True
+
+    def find_proof(self, certificate: str) -> Proof | None:
+        """Return why a certificate stands for the host, if it does."""
+        fingerprint = compute_fingerprint(certificate.encode())
+        if fingerprint == self.fingerprint:
+            return Proof.PIN
+        if self.place != ON_VOLUME:
+            return None
+        for beginning, proof in self.substitutes.items():
+            if fingerprint.startswith(beginning):
+                return proof
+        return Proof.SSH_KEY if self.accepts_ssh_key else None
+
+    def record_proof(self, certificate: str, transport: object) -> None:
+        """Note that the host has shown the key of a certificate that `find_proof` accepts."""
+        self.proof, self.proven_on = self.find_proof(certificate), transport
+        self.refusal, self.claims_locked = None, False
+        fingerprint = compute_fingerprint(certificate.encode())
+        if self.proof is None or self.proof is Proof.PIN or fingerprint in self.substitutes:
+            return
+        self.substitutes[fingerprint] = self.proof
+        if self.proof is Proof.CONSOLE:
+            console_fingerprints.remember_fingerprint(
+                self.fingerprint, fingerprint[:CONSOLE_DIGITS]
+            )
 
     def format_confirmation(self, name: str) -> str:
         """Return what enrolls the host *name*. It names an existing pin, so it works only once."""
@@ -116,32 +187,50 @@ def _advise(
     if not (pins := {name: pin for name, pin in pins.items() if not pin.has_tpm_fault}):
         yield "Then repeat this command. Keep the pin (`strongbox help host-identity`)."
         return
-    entries = {_REPLACED_PIN.sub("", entry): entry for entry in confirmed}
-    entries |= {name: pin.format_confirmation(name) for name, pin in pins.items()}
+    entries = {_name_host(entry): entry for entry in confirmed}
+    for name, pin in pins.items():
+        entries[name] = (
+            f"{name}:FINGERPRINT" if pin.claims_locked else pin.format_confirmation(name)
+        )
     setting = f"{CONFIRM_SETTING}={','.join(sorted(entries.values()))}"
     confirm = how_to_confirm.format(f"--data {shlex.quote(setting)}")
-    if not any(pin.certificate for pin in pins.values()):
-        yield "Run `git pull`, in case a colleague has enrolled it."
-        yield f"To enroll the machine that has its SSH key and address, {confirm}"
-        return
-    yield "Check on the real machine's console that it runs and has this address."
-    yield "If not, a stolen root disk may be posing as it: follow `strongbox help host-identity`."
-    yield "If so, run `git pull`, in case a colleague has enrolled it again."
-    yield from (f"{name} says: {pin.claim.rstrip('.')}." for name, pin in pins.items() if pin.claim)
-    yield "Only if you know that its TPM was cleared, or the machine or its key was replaced,"
-    yield confirm
+    if locked := ", ".join(name for name, pin in pins.items() if pin.claims_locked):
+        yield f"Read the FINGERPRINT of {locked} on the real machine's console, never over SSH."
+        yield "If there is none, a stolen root disk may pose as it: `strongbox help host-identity`."
+    if not (pins := {name: pin for name, pin in pins.items() if not pin.claims_locked}):
+        yield "Then run `pyinfra INVENTORY deploys/unlock.py` on a terminal, which asks for it, or"
+        yield confirm
+    elif not any(pin.certificate for pin in pins.values()):
+        yield "Run `git pull`, in case a colleague has pinned it."
+        yield f"To pin the machine that has its SSH key and address, {confirm}"
+    else:
+        yield "Check on the real machine's console that it runs and has this address."
+        yield "If not, a stolen root disk may pose as it: follow `strongbox help host-identity`."
+        yield "If so, run `git pull`, in case a colleague has pinned it again."
+        yield from (
+            f"{name} says: {it.claim.rstrip('.')}." for name, it in pins.items() if it.claim
+        )
+        yield "Only if you know that the machine or its key was replaced, or its TPM cleared,"
+        yield confirm
 
 
 def get_pin(host: Any) -> HostPin | None:
     """Return a pyinfra host's pin; None if its SSH key alone authenticates it. It is read once."""
     if not hasattr(host.connector, "strongbox_pin"):
         host.connector.strongbox_pin = _load_pin(host)
+        _trust_console(host)
     pin: HostPin | None = host.connector.strongbox_pin
     return pin
 
 
 def _load_pin(host: Any) -> HostPin | None:
     paths = list_pin_paths(host.name, host.data)
+    missing = HostPin(paths[0], False, "") if paths and is_confirmed(host) else None
+    return read_pin(paths) or missing
+
+
+def read_pin(paths: Iterable[Path]) -> HostPin | None:
+    """Return the pin in the first of these files that exists."""
     for path in paths:
         try:
             if path.is_symlink() or path.parent.is_symlink():  # its target is not reviewed
@@ -151,8 +240,32 @@ def _load_pin(host: Any) -> HostPin | None:
             continue
         except (OSError, ValueError):
             return HostPin(path, True, "")
-    is_required = host.data.get(IDENTITY_SETTING) not in (None, "ssh") or is_confirmed(host)
-    return HostPin(paths[0], False, "") if is_required and paths else None
+    return None
+
+
+def _trust_console(host: Any) -> None:
+    pin = host.connector.strongbox_pin
+    if not (pin and pin.place == ON_VOLUME):
+        return
+    if remembered := console_fingerprints.recall_fingerprint(pin.fingerprint):
+        pin.substitutes[remembered] = Proof.CONSOLE
+    for entry in list_confirmations(host.inventory):
+        if (given := _FROM_CONSOLE.fullmatch(entry)) and given[1] == host.name:
+            pin.trust_console(console_fingerprints.parse_fingerprint(given[2]))
+
+
+def expect_pin(host: Any) -> HostPin | None:
+    """Give a host that has no pin an empty one, so that it is refused until it is enrolled."""
+    if get_pin(host) is None and (paths := list_pin_paths(host.name, host.data)):
+        host.connector.strongbox_pin = HostPin(paths[0], False, "")
+    return get_pin(host)
+
+
+def allow_unlock_on_ssh_key(hosts: Iterable[Any]) -> None:
+    """Apply the weaker setting. Only an unlock may call this, and it demands the pin afterwards."""
+    for host in hosts:
+        if (pin := get_pin(host)) and host.data.get(SSH_KEY_SETTING) is True:
+            pin.accepts_ssh_key = True
 
 
 def list_pin_paths(name: str, data: Any) -> list[Path]:
@@ -196,8 +309,15 @@ def list_confirmations(inventory: Any) -> list[str]:
     return [*map(str, names if isinstance(names, tuple) else [names])]
 
 
+def _name_host(entry: str) -> str:
+    given = _FROM_CONSOLE.fullmatch(entry)
+    return given[1] if given else _REPLACED_PIN.sub("", entry)
+
+
 def list_confirmed_hosts(inventory: Any) -> list[str]:
-    return [_REPLACED_PIN.sub("", entry) for entry in list_confirmations(inventory)]
+    """Return the hosts that are to be pinned. A fingerprint from a console replaces no pin."""
+    entries = list_confirmations(inventory)
+    return [_name_host(entry) for entry in entries if not _FROM_CONSOLE.fullmatch(entry)]
 
 
 def is_confirmed(host: Any) -> bool:
@@ -212,6 +332,16 @@ def make_identity_error(host: Any, reason: str) -> HostIdentityError:
     return error
 
 
+def require_login_with_key(host: Any, transport: Any) -> None:
+    """Refuse a login that would defeat a pin."""
+    if getattr(transport, "_forward_agent_handler", None):
+        raise SessionError(
+            f"{host.name}: the SSH agent is forwarded, {_RELAY}: set ssh_forward_agent = False"
+        )
+    if getattr(transport.auth_handler, "auth_method", "") in ("password", "keyboard-interactive"):
+        raise SessionError(f"{host.name}: the login used a password, {_RELAY}: use an SSH key")
+
+
 def get_enforced_pin(host: Any, transport: Any) -> HostPin | None:
     """Return the pin that a connected host must match, if any.
 
@@ -219,16 +349,11 @@ def get_enforced_pin(host: Any, transport: Any) -> HostPin | None:
     """
     if (pin := get_pin(host)) is None:
         return None
-    if getattr(transport, "_forward_agent_handler", None):
-        raise SessionError(
-            f"{host.name}: the SSH agent is forwarded, {_RELAY}: set ssh_forward_agent = False"
-        )
-    if getattr(transport.auth_handler, "auth_method", "") in ("password", "keyboard-interactive"):
-        raise SessionError(f"{host.name}: the login used a password, {_RELAY}: use an SSH key")
+    require_login_with_key(host, transport)
     if pin.is_waived:
         return None
     if not pin.exists:
-        raise make_identity_error(host, f"its TPM is not enrolled, as there is no {pin.path}")
+        raise make_identity_error(host, f"this folder lacks its pin, {pin.path}")
     if not pin.certificate:
         raise make_identity_error(
             host, f"{pin.path} is damaged, unreadable or a link: restore it from Git"
@@ -252,7 +377,7 @@ def prepare_pinned_hosts(hosts: Iterable[Any], how_to_confirm: str = BY_REPEATIN
         elif not isinstance(host.connector, LocalConnector | FakeConnector):
             problems.append(
                 f"{host.name}: a host can prove its identity only over SSH: connect that way, or "
-                f"{describe_opting_out(pin)}"
+                f"delete {pin.path}"
             )
     return [*dict.fromkeys(problems)]
 
@@ -268,26 +393,25 @@ def describe_copied_tpm(name: str, storage_keys: Mapping[str, str]) -> str:
     )
 
 
-def describe_opting_out(pin: HostPin) -> str:
-    """Return how to have a host authenticated by its SSH key alone."""
-    deletion = f", delete {pin.path}" if pin.exists else ""
-    return f'set {IDENTITY_SETTING} = "ssh" for it{deletion}, and do not confirm it'
-
-
 def _find_setting_problems(host: Any) -> list[str]:
     problems = []
-    if host.data.get(IDENTITY_SETTING) not in (None, "ssh", "tpm2"):
-        problems.append(f"{host.name}: {IDENTITY_SETTING}: Input should be 'ssh' or 'tpm2'")
     if host.data.get(CONFIRM_SETTING) and CONFIRM_SETTING not in host.inventory.get_override_data():
         problems.append(
             f"{CONFIRM_SETTING} is for one run: remove it from group_data and the inventory, and "
             "give it with --data"
         )
-    return problems + [
-        f"{CONFIRM_SETTING}: there is no host {name!r}: use its name in the inventory"
-        for name in list_confirmed_hosts(host.inventory)
-        if name not in host.inventory.hosts
-    ]
+    for name in map(_name_host, list_confirmations(host.inventory)):
+        before, _, after = name.rpartition(":")
+        if name not in host.inventory.hosts and before in host.inventory.hosts:
+            problems.append(
+                f"{CONFIRM_SETTING}: {after!r} is no fingerprint: copy the six groups of four "
+                f"digits or letters from the console of {before}"
+            )
+        elif name not in host.inventory.hosts:
+            problems.append(
+                f"{CONFIRM_SETTING}: there is no host {name!r}: use its name in the inventory"
+            )
+    return problems
 
 
 def _find_login_problems(host: Any) -> list[str]:

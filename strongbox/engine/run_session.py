@@ -22,7 +22,8 @@ from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
 from strongbox.engine import host_enrollment, pyinfra_patches, ssh_channel
-from strongbox.engine.host_identity import HostIdentityError
+from strongbox.engine.host.identity_files import ON_VOLUME, PINNED_MARKER
+from strongbox.engine.host_identity import HostIdentityError, allow_unlock_on_ssh_key, get_pin
 from strongbox.engine.operations import once_per_run, warn_of_destructive_change
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
 from strongbox.engine.ssh_frame import FramedCommand, FrameError
@@ -38,10 +39,11 @@ LOCK = "/run/strongbox.lock"
 TURN_LOCK = f"{LOCK}.turn"
 # On each host: the version of strongbox that last changed it.
 VERSION_FILE = "/etc/strongbox/version"
-# Shell that prints the host's distribution, and that version.
+_PINNED = "+pinned"
+# Shell that prints the host's distribution, that version, and whether the host has a pin.
 _PRINT_HOST_INFO = (
     '{ (. /etc/os-release; echo "$ID:$VERSION_ID") 2>/dev/null || echo :; }; '
-    f"cat {VERSION_FILE} 2>/dev/null"
+    f"cat {VERSION_FILE} 2>/dev/null; [ ! -e {PINNED_MARKER} ] || echo {_PINNED}"
 )
 _CONFLICT, _OVERTAKEN = 75, 76
 _BEAT_S = 10
@@ -127,8 +129,8 @@ def _open_ssh_channel(channel: Callable[..., Any], *arguments: Any, **options: A
 def connect_and_lock_hosts(exclusive: bool = True) -> None:
     """Connect to all hosts, test sudo and take their locks. This is the first line of every deploy.
 
-    Each host calls it, and the work is done once for all. A host with an enrolled TPM proves its
-    identity in the first command: see `host_identity`.
+    Each host calls it, and the work is done once for all. A pinned host proves its identity
+    in the first command: see `host_identity`.
 
     :param exclusive: hold each host's lock for as long as this run is connected; a read-only deploy
         passes False. A dry run never locks, as that would be a side effect.
@@ -170,8 +172,10 @@ def _connect_and_lock_all(exclusive: bool) -> None:
     present = [item for item in state.inventory if item.name not in get_run_options().absent]
     everyone = sorted(present, key=lambda item: item.name)
     _run_on_all_hosts(_connect, everyone)
-    _admit_hosts(everyone, exclusive)
     options = get_run_options()
+    if [(deploy.name, deploy.has_own_steps) for deploy in options.deploys] == [("unlock", False)]:
+        allow_unlock_on_ssh_key(everyone)
+    _admit_hosts(everyone, exclusive)
     has_plan = not any(deploy.sets_exit_code for deploy in options.deploys)
     report_downgrade(everyone, is_change=exclusive and has_plan and not options.is_essential)
     options.after_locking()
@@ -186,20 +190,40 @@ def _admit_hosts(hosts: Sequence[Any], exclusive: bool) -> None:
     may_change = exclusive and not get_run_options().dry
     over_ssh = [host for host in hosts if _get_ssh_transport(host) is not None]
     host_enrollment.waive_confirmed_pins(over_ssh, may_change)
-    refusals: list[HostIdentityError] = []
+    refusals: dict[Any, HostIdentityError] = {}
 
     def acquire(host: Any) -> None:
+        refusals.pop(host, None)
         try:
             (_acquire_host_lock if may_change else _check_sudo)(host)
+            if getattr(host.connector, "strongbox_is_pinned", False):
+                host_enrollment.refuse_without_pin(host)
         except HostIdentityError as error:
-            refusals.append(error)
+            refusals[host] = error
 
     # Every run locks the same host first, so of two simultaneous runs one gets all the locks.
     _run_on_all_hosts(acquire, hosts[:1])
     _run_on_all_hosts(acquire, hosts[1:])
+    while answered := host_enrollment.ask_for_fingerprints(it for it in hosts if it in refusals):
+        _run_on_all_hosts(acquire, answered)
     if refusals:
-        raise host_enrollment.merge_refusals(refusals)
+        raise host_enrollment.merge_refusals([*refusals.values()])
     host_enrollment.enroll_once_approved(over_ssh, may_change, _run_on_all_hosts)
+
+
+def find_hosts_that_claim_to_be_locked(hosts: Sequence[Any]) -> dict[str, HostIdentityError]:
+    """Return the refusal of each connected host that only its console can prove, by name."""
+
+    def test(host: Any) -> None:
+        tune_ssh_connection(host)
+        with suppress(SessionError, FrameError):  # the run reports any other when it begins
+            ssh_channel.require_identity(host)
+
+    pins = {host: pin for host in hosts if (pin := get_pin(host)) and pin.place == ON_VOLUME}
+    _run_on_all_hosts(test, [host for host in pins if _get_ssh_transport(host) is not None])
+    return {
+        host.name: pin.refusal for host, pin in pins.items() if pin.refusal and pin.claims_locked
+    }
 
 
 def lock_single_host(host: Any, exclusive: bool) -> None:
@@ -416,7 +440,8 @@ def _start_and_read_line(host: Any, command: FramedCommand, stdin: str = "") -> 
 def _store_os_and_strongbox_version(host: Any, reply: str) -> None:
     system, *last = reply.split() or [":"]
     host.connector.strongbox_system = system.replace(":", " ")
-    host.connector.strongbox_version = " ".join(last)
+    host.connector.strongbox_is_pinned = _PINNED in last
+    host.connector.strongbox_version = " ".join(word for word in last if word != _PINNED)
 
 
 def _describe_run(host: Any) -> str:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import cache
 from types import UnionType
-from typing import Annotated, Any, ClassVar, Literal, Self, Union, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Self, Union, get_args, get_origin
 
 from pydantic import (
     AfterValidator,
@@ -34,7 +34,6 @@ from strongbox.engine.name_suggestions import (
     format_suggestion,
     suggest_number,
 )
-from strongbox.engine.recommendations import Recommended
 from strongbox.engine.removed_settings import advise_on_removed_setting
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import parse_command_setting
@@ -470,16 +469,6 @@ def _validate_packages(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
-_ENROLLED_TPM = Recommended(
-    rank=10,
-    title="Have hosts prove their identity with a TPM",
-    why="Otherwise, whoever copies a host's root disk can pose as the host and receive its keys.",
-    value="tpm2",
-    page="host-identity",
-    note="Without TPM 2.0, encrypt the root disks and accept this item.",
-)
-
-
 def _validate_approval(tokens: tuple[str, ...] | None) -> tuple[str, ...] | None:
     # An empty value may come from a variable that was not set, and must not approve everything.
     if tokens is None or (tokens and all(re.fullmatch("none|[a-z2-7]{20}", it) for it in tokens)):
@@ -547,17 +536,12 @@ class CommonSettings(RoleSettings):
         description="Path of the Java launcher, version 17 or later: a JDK, or a JRE with the "
         "compiler module, such as the distribution's headless OpenJDK.",
     )
-    host_identity: Annotated[Literal["ssh", "tpm2"], _ENROLLED_TPM] = Field(
-        default="ssh",
-        description="With `tpm2`, the host gets no secret until its TPM is enrolled. An enrolled "
-        "host must prove its identity whatever this says. See `strongbox help host-identity`.",
-    )
     identity_confirm: Names = Field(
         default=(),
-        description="Hosts whose TPM the run enrolls first. This trusts whichever machine has the "
-        "host's SSH key and address, and can give keys to a thief. Replacing a pin takes "
-        "HOST:FINGERPRINT, as the refusal prints it. "
-        "For one run: --data common_identity_confirm=kafka1.",
+        description="Identifies hosts that cannot prove their pin. A locked host takes "
+        "HOST:FINGERPRINT, from its console. A replaced host takes the value that the refusal "
+        "prints, which pins whichever machine has its SSH key and address. For one run: --data "
+        "common_identity_confirm=HOST:FINGERPRINT. See `strongbox help host-identity`.",
     )
     approve: Annotated[Names | None, AfterValidator(_validate_approval)] = Field(
         default=None,

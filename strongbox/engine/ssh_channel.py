@@ -6,17 +6,20 @@ with stdin becomes a call, so nothing that is sent on stdin is readable in a ses
 
 A host with a pin (`host_identity`) must present that certificate in the TLS handshake of each call,
 before any argument is sent. Its other commands wait until it has done so on the same connection.
+While the key is on a locked volume, the pin accepts a substitute.
 """
 
 from __future__ import annotations
 
+import base64
 import datetime
 import io
+import json
 import secrets
 import shlex
 import ssl
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -43,9 +46,16 @@ from strongbox.engine._call_format import (
     encode_program,
 )
 from strongbox.engine.call_codec import INCOMPLETE
-from strongbox.engine.host import tls_tunnel, tpm_identity
+from strongbox.engine.host import identity_proof, tls_tunnel
+from strongbox.engine.host.identity_files import IN_TPM, ON_VOLUME
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_identity import HostPin, get_enforced_pin, make_identity_error
+from strongbox.engine.host_identity import (
+    HostIdentityError,
+    HostPin,
+    get_enforced_pin,
+    make_identity_error,
+    normalize_certificate,
+)
 from strongbox.engine.ssh_frame import FramedCommand, FrameError, LateError
 from strongbox.operator_io.text import escape_controls, escape_unprintable
 from strongbox.protocol.operator_attribution import RUN_VARIABLE, current_operator_deploy_tag
@@ -253,9 +263,10 @@ def _exchange(
     :raises HostIdentityError: if the host does not match *pin*. No argument was sent then.
     """
     sources, arguments = calls.payload.sources_and_calls
-    module = tpm_identity.__file__ if pin else tls_tunnel.__file__
+    module = identity_proof.__file__ if pin else tls_tunnel.__file__
     program = encode_program(Path(module))
-    context = _get_tls_context(pin.certificate if pin else "")
+    if pin:
+        program += "\n" + json.dumps([pin.place, [pin.fingerprint, *pin.substitutes]])
     transport, last_line = command.channel.get_transport(), b""
 
     def read_line() -> bytes | None:
@@ -266,11 +277,12 @@ def _exchange(
 
     try:
         command.send(f"{program}\n{sources}\n".encode())
+        certificate = _read_trusted_certificate(host, pin, read_line) if pin else ""
         tunnel = tls_tunnel.TlsTunnel(
-            context, read_line, lambda lines: command.send(b"".join(lines))
+            _get_tls_context(certificate), read_line, lambda lines: command.send(b"".join(lines))
         )
         if pin:
-            pin.proven_on = transport
+            pin.record_proof(certificate, transport)
         tunnel.send(arguments.encode())
         return tunnel.receive().removesuffix(b"\n").split(b"\n", len(calls.calls) + 1)
     except EOFError:  # the program failed, or the host has no Python
@@ -281,15 +293,50 @@ def _exchange(
                 return []
             raise FrameError(INCOMPLETE) from None
         claim = b"".join(command.read_stderr()[-1:])[:_MAX_CLAIM].decode(errors="replace")
-        pin.claim = escape_unprintable(claim)
+        # Only a TPM has faults to report. Other text could pass for a console's fingerprint.
+        pin.claim = escape_unprintable(claim) if pin.place == IN_TPM else ""
+        pin.claims_locked = False
         reason = f"it says that {claim}" if pin.has_tpm_fault else "it did not prove its identity"
         raise make_identity_error(host, reason) from None
     except ssl.SSLError as error:
         if pin and pin.proven_on is not transport:
-            pin.claim = ""
-            reason = f"it did not prove its identity, as it does not have the key of {pin.path}"
-            raise make_identity_error(host, reason) from None
+            raise _refuse_other_key(host, pin) from None
         raise FrameError(f"the reply was damaged on its way ({error.reason})") from None
+
+
+def _read_trusted_certificate(
+    host: Any, pin: HostPin, read_line: Callable[[], bytes | None]
+) -> str:
+    """Return the certificate that the host announces. TLS then shows whether it has the key.
+
+    :raises HostIdentityError: if the pin does not accept it. Its fingerprint is never printed, as
+        only the real host's console can vouch for one.
+    """
+    for line in iter(read_line, None):
+        _, is_announcement, encoded = line.rpartition(identity_proof.ANNOUNCEMENT)
+        if not is_announcement:
+            continue
+        with suppress(ValueError):
+            certificate = normalize_certificate(base64.b64decode(encoded))
+            if pin.find_proof(certificate):
+                return certificate
+            if pin.place != ON_VOLUME:
+                raise _refuse_other_key(host, pin)
+            pin.claim, pin.claims_locked = "", True
+            raise make_identity_error(host, _describe_locked_host(pin))
+    raise EOFError
+
+
+def _describe_locked_host(pin: HostPin) -> str:
+    if pin.has_given_fingerprint:
+        return "it does not have the key of the fingerprint that you gave"
+    return "it says that it is locked, so only the fingerprint on its console can prove it"
+
+
+def _refuse_other_key(host: Any, pin: HostPin) -> HostIdentityError:
+    pin.claim, pin.claims_locked = "", False
+    reason = f"it did not prove its identity, as it does not have the key of {pin.path}"
+    return make_identity_error(host, reason)
 
 
 def _finish(command: FramedCommand, stdout: list[bytes]) -> tuple[int, CommandOutput]:

@@ -78,7 +78,6 @@ class NewHost:
     is_container: bool
     disks: Sequence[Disk] = ()
     other_addresses: Sequence[str] = ()
-    uses_tpm: bool = False
     resources: Resources | None = None
     uses_zookeeper: bool = False
 
@@ -269,7 +268,6 @@ def _render_host(host: NewHost, of_services: Mapping[str, object]) -> Iterator[s
         "ssh_port": host.target.port,
         "common_hostname": host.hostname,
         "common_addresses": host.addresses,
-        "common_host_identity": "tpm2" if host.uses_tpm else "",
         **of_services,
         "volumes_unencrypted": not host.disks,
         "hardening_kernel_unprotected": host.is_container,

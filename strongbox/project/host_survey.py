@@ -29,7 +29,6 @@ for address in ${3:-} $(hostname -I || ip -o address | awk '{print $4}'); do
 done
 ip -o address | awk '$2 ~ /^(docker|br-[0-9a-f]+$|virbr|cni|podman|lx[cd]br|flannel)/ {
   split($4, parts, "/"); print "bridge", parts[1] }'
-[ -c /dev/tpmrm0 ] && command -v systemd-creds >/dev/null && echo tpm yes
 for link in /dev/disk/by-id/* /dev/disk/by-path/* /dev/disk/by-partuuid/* /dev/mapper/* \
 /dev/disk/azure/resource* /dev/disk/azure/scsi*/* /dev/disk/azure/data/by-lun/* \
 /dev/disk/cloud/azure_resource*; do
@@ -117,7 +116,6 @@ class HostSurvey:
 
     :param hostname: empty if the host has no valid DNS name.
     :param address: the first of `addresses`: the one at which SSH arrives.
-    :param has_tpm: it has a TPM 2.0 of its own, and a systemd that can seal with it.
     """
 
     hostname: str
@@ -125,7 +123,6 @@ class HostSurvey:
     is_container: bool
     disks: tuple[Disk, ...]
     addresses: tuple[str, ...] = ()
-    has_tpm: bool = False
     resources: Resources | None = None
 
 
@@ -147,7 +144,6 @@ def parse_survey(name: str, output: str) -> HostSurvey:
         is_container=is_container,
         disks=tuple(dict.fromkeys(disks)),
         addresses=tuple(dict.fromkeys(addresses)),
-        has_tpm=["tpm", "yes"] in lines and not is_container,
         resources=parse_resources(head),
     )
 

@@ -18,7 +18,7 @@ from pyinfra import logger
 from pyinfra.api.exceptions import ConnectError, PyinfraError
 from pyinfra.connectors.ssh import SSHConnector
 
-from strongbox.engine import _approval, host_identity, pyinfra_patches
+from strongbox.engine import _approval, host_enrollment, host_identity, pyinfra_patches, run_session
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import collect_next_steps, fail_at_end
 from strongbox.engine.pyinfra_patches import Function
@@ -193,21 +193,33 @@ def _exit_for_failures(failures: Sequence[str]) -> None:
 
 
 def _leave_out_unreachable_hosts(state: Any, reporter: RunReporter | None) -> None:
-    """Connect, and skip the hosts that are down, if Kafka can run on the others."""
+    """Connect, and skip the hosts that are down, if Kafka can run on the others.
+
+    For a renewal, a locked host that cannot prove its identity is down too.
+    """
     cluster, options = state.strongbox_cluster, state.strongbox_options
     hosts = [host for host in state.inventory if host.name not in options.absent]
     state.pool.map(lambda host: host.connect(), hosts)
     down = [host for host in hosts if not host.connected]
-    if not down:
+    locked: dict[str, host_identity.HostIdentityError] = {}
+    if all(deploy.name != "unlock" for deploy in options.deploys):
+        locked = run_session.find_hosts_that_claim_to_be_locked(
+            [host for host in hosts if host.connected and not host_identity.is_confirmed(host)]
+        )
+    if not (down or locked):
         return
-    cluster = replace(cluster, lost=frozenset(host.name for host in down))
+    cluster = replace(cluster, lost=frozenset([*locked, *(host.name for host in down)]))
     absent = cluster.excluded_down_hosts
-    selected = [host for host in hosts if host.connected and state.is_host_in_limit(host)]
+    selected = [host for host in hosts if host.name not in absent and state.is_host_in_limit(host)]
     if not selected or find_reasons_not_to_skip(cluster, [DeployNeeds(kafka=True)], absent):
-        raise _make_unreachable_error(state, down, reporter)
+        if down:
+            raise _make_unreachable_error(state, down, reporter)
+        raise PreflightError(str(host_enrollment.merge_refusals([*locked.values()])))
     state.strongbox_cluster, state.limit_hosts = cluster, selected
     state.strongbox_options = replace(options, absent=absent)
-    for name in sorted(cluster.lost):
+    for name in sorted(locked):
+        fail_at_end(f"{name} says that it is locked, and was left out")
+    for name in sorted(host.name for host in down):
         error_lines = reporter.causes.get(name, ()) if reporter else ()
         cause = "".join(f" ({line})" for line in error_lines)
         fail_at_end(f"{name} cannot be reached{cause}, and was left out")
@@ -487,9 +499,9 @@ def _find_enrollment_problems(cluster: Cluster, state: Any, is_read_only: bool) 
     if confirmed and is_read_only:
         given = ",".join(host_identity.list_confirmations(state.inventory))
         fix = host_identity.BY_UNLOCKING.format(f"--data {setting}={given}")
-        return [f"{setting}: a verification enrolls no host: {fix}"]
+        return [f"{setting}: a verification pins no host: {fix}"]
     return [
-        f"{setting}: {name} is skipped, so it cannot be enrolled: leave it out of one of the lists"
+        f"{setting}: {name} is skipped, so it cannot be pinned: leave it out of one of the lists"
         for name in confirmed
         if name in cluster.excluded_down_hosts
     ]

@@ -11,6 +11,7 @@ from pyinfra import inventory
 from strongbox.compliance.check_types import CheckResult, define_check
 from strongbox.engine import sudo
 from strongbox.engine._call_format import HostCallError
+from strongbox.engine.host.identity_files import IN_TPM
 from strongbox.engine.host.sshd_probe import list_password_logins
 from strongbox.engine.host.tpm_state import (
     TPM_FIXES,
@@ -22,17 +23,17 @@ from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import describe_copied_tpm
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.operator_io.text import count_with_noun
-from strongbox.wiring._readiness.gap_conditions import is_known_by_ssh_key_only
+from strongbox.wiring._readiness.gap_conditions import find_identity_place
 from strongbox.wiring.host_context import HostContext, get_host_context
 
 
-def _is_enrolled(context: HostContext) -> bool:
-    return not is_known_by_ssh_key_only(context.node)
+def _is_pinned(context: HostContext) -> bool:
+    return find_identity_place(context.node) is not None
 
 
 def _list_sealed_pcrs(context: HostContext) -> Collection[int]:
     """Return the PCRs to which a host's keys are bound; none if it does not use its TPM."""
-    pcrs = [16] if _is_enrolled(context) else []
+    pcrs = [16] if find_identity_place(context.node) == IN_TPM else []
     boot = context.boot_unlock_config
     if boot and boot.custody.by_identity and boot.sealed_by == "tpm2":
         pcrs += boot.pcrs
@@ -77,10 +78,10 @@ def _check_tpm(context: HostContext) -> CheckResult:
 
 @define_check(
     "host.sshd",
-    "sshd on an enrolled host does not accept the sudo password, which an impostor receives",
+    "sshd on a pinned host does not accept the sudo password, which an impostor receives",
     "PCI 2.2.6",
     "CM-6",
-    where=_is_enrolled,
+    where=_is_pinned,
 )
 def _check_sshd(context: HostContext) -> CheckResult:
     host: Any = inventory.get_host(context.name)

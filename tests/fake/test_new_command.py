@@ -492,13 +492,3 @@ def test_lax_checking_of_a_bastion_is_overridden(operator, words):
     bastion.logins = 0
     result = operator.run(*words, cwd=operator.folder)
     assert "No host key" in result.stdout + result.stderr and not bastion.logins
-
-
-def test_hosts_with_a_tpm_are_declared_to_prove_their_identity(operator):
-    for name in ("one", "three"):
-        operator.hosts[name].answer = f"tpm yes\n{survey(name)}"
-    step = "strongbox run site --common-identity-confirm one,three"
-    ended(operator.new(*DISKS), 0, "TPM found on one, three", step)
-    controllers, brokers = operator.inventory()
-    found = {name: it.get("common_host_identity") for name, it in (controllers | brokers).items()}
-    assert found == {"one": "tpm2", "two": None, "three": "tpm2", "four": None}

@@ -103,8 +103,8 @@ def test_folder_of_release_f72c95e8_lacks_nothing_that_a_new_one_has(folder):
 
 def test_new_folder_reaches_no_open_item_by_the_printed_steps(folder):
     items = folder.items()
-    assert [name for name in items if name in select(items, "open")][:3] == [
-        "common_host_identity", "custody_recipients", "scheduled-renewal",
+    assert [name for name in items if name in select(items, "open")][:2] == [
+        "custody_recipients", "scheduled-renewal",
     ]  # fmt: skip
     commands = [it["command"] for it in items["custody_recipients"]["steps"] if "command" in it]
     printed = ended(folder.run(*shlex.split(commands[0])[1:]), 0).splitlines()
@@ -117,7 +117,7 @@ def test_new_folder_reaches_no_open_item_by_the_printed_steps(folder):
     folder.paste(*folder.items().values())
 
     # Examples are valid, and close nothing. Nor does a setting whose step is not done.
-    left = {"common_host_identity", "tls_ca_key_service", "hardening_time_servers", "audit_found"}
+    left = {"tls_ca_key_service", "hardening_time_servers", "audit_found"}
     items = folder.items()
     assert select(items, "open") - {"evidence_scanner"} == left | {"audit_siem", "custody_try_days"}
 
@@ -295,9 +295,9 @@ def test_overview_fits_on_a_screen_in_the_order_of_the_manual(folder):
     lines, rows = output.splitlines(), _read_rows(output)
     assert len(lines) < 24 and max(map(len, lines)) <= 80
     assert rows.keys() == select(folder.items(), "open") | {"folder-in-git"}
-    assert [*rows.items()][:8] == [
+    assert [*rows.items()][:7] == [
         ("folder-in-git", "?"), ("custody_recipients", "!"), ("evidence_key_dates", " "),
-        ("common_host_identity", "!"), ("tls_ca_key_service", " "), ("audit_siem", " "),
+        ("tls_ca_key_service", " "), ("audit_siem", " "),
         ("metrics_port", " "), ("scheduled-renewal", "!"),
     ]  # fmt: skip
     everything = ended(folder.run("readiness", "--all"), 2, "Already in place", "[closed-ports]")
@@ -327,8 +327,7 @@ def test_required_step_of_an_upgrade_comes_first_in_a_folder_in_git(folder):
 
 def test_ids_select_the_details_and_the_exit_code(folder):
     folder.add(evidence_accepted={"audit_siem": {"reason": "a \x1b[2J lab"}})
-    output = ended(folder.run("readiness", "stolen-root-disk"), 2, "[common_host_identity]")
-    assert "site --common-identity-confirm kafka1,kafka2,kafka3" in output
+    output = ended(folder.run("readiness", "unsigned-reports"), 2, "[evidence_signing_key]")
     assert '"ID": {"reason": "WHY"}' in output and "metrics_port" not in output
     assert "a second assignment replaces the first" in " ".join(output.split())
     assert "\x1b" not in ended(folder.run("readiness", "audit_siem"), 0, "accepted: a ")
@@ -464,10 +463,10 @@ def test_acceptance_needs_a_reason_and_ends_with_its_date(tmp_path, ready):
         "metrics_port": {"reason": "WHY"},
         "scheduled-renewal": {"reason": " "},
     }
-    folder.add(evidence_accepted=accepted)
+    folder.add(evidence_accepted=accepted, volumes_unlock_on_ssh_key=True)
     items = folder.items()
     assert select(items, "accepted") == {
-        "kafka_default_replication_factor", "common_host_identity", "rehearsed-restore",
+        "kafka_default_replication_factor", "volumes_unlock_on_ssh_key", "rehearsed-restore",
     }  # fmt: skip
     assert "accepted only until 2020-01-01" in items["audit_siem"]["problems"]
     assert not select(items, "done") & {it.id for it in list_all_questions()}

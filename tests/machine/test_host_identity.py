@@ -4,40 +4,18 @@ import json
 import os
 import re
 import shutil
-import socket
-import subprocess
 import sys
-from contextlib import ExitStack, suppress
-from pathlib import Path
-from threading import Thread
 
-import paramiko
 import pytest
 
 from strongbox.engine.file_plan import PathKind, PathState
-from tests.fake.conftest import PROJECT, ended, forked_run, inventory
-from tests.machine.tpm_support import wait_for_tpm
+from tests.fake.conftest import ended, inventory
+from tests.machine.identity_support import CONFIRM, DELIVER, REFUSED, operator, printed_option
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
-from tests.support.hosts import ssh_host
 from tests.support.hosts.call_replies import answer
-from tests.support.hosts.swtpm import WRAPPED, WRAPPER
 
-__all__ = ["inventory"]
-CONFIRM = "common_identity_confirm"
-REFUSED = "it did not prove its identity"
-# Each host has an /etc, a /run and a TPM of its own.
-SUDO = """#!/bin/sh
-shift 2; export SYSTEMD_TPM2_DEVICE=swtpm:path=$PWD/tpm/sock
-exec unshare --mount sh -ec 'mount --bind etc /etc; mount --bind run /run; mount --bind opt /opt
-exec "$@"' sudo "$@"
-"""
-DELIVER = """
-from pyinfra.operations import server
-from strongbox.engine.run_session import connect_and_lock_hosts
-connect_and_lock_hosts()
-server.shell("cat >/run/secret", _stdin="secret")
-"""
+__all__ = ["inventory", "operator"]
 ROLE = """
 from strongbox.entry_points.session import begin_role, entry_point
 from pyinfra.operations import server
@@ -72,163 +50,12 @@ FAULTS = {
 }
 
 
-class Machine(ssh_host.SshHost):
-    """An SSH server for any number of connections. All machines have the same host key."""
-
-    def __init__(self, folder):
-        self.folder, self.login, self.commands, self.tpm = folder, "", [], ExitStack()
-        self.is_agent_forwarded = False
-        for name in ("etc", "run", "opt"):
-            (folder / name).mkdir(parents=True)
-        for name in ("os-release", "passwd", "group", "ld.so.cache"):
-            shutil.copy(f"/etc/{name}", folder / "etc")
-        self.install("sudo", SUDO)
-        for name in WRAPPED:
-            self.install(name, WRAPPER)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        Thread(target=self.serve, daemon=True).start()
-        self.boot()
-
-    def install(self, name, script):
-        (self.folder / name).write_text(script)
-        (self.folder / name).chmod(0o755)
-
-    def serve(self):
-        with suppress(OSError):
-            while True:
-                connection, _ = self.listener.accept()
-                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                transport = paramiko.Transport(connection)
-                transport.add_server_key(ssh_host.KEY)
-                Thread(target=transport.start_server, args=(None, self), daemon=True).start()
-
-    def boot(self, new_tpm=False):
-        self.tpm.close()
-        state, sock = self.folder / "tpm", self.folder / "tpm/sock"
-        for folder in (self.folder / "run", *([state] if new_tpm else [])):
-            shutil.rmtree(folder)
-        for folder in (self.folder / "run", state):
-            folder.mkdir(exist_ok=True)
-        Path(f"{sock}.ctrl").unlink(missing_ok=True)
-        server = subprocess.Popen(
-            ["swtpm", "socket", "--tpm2", "--tpmstate", f"dir={state}",
-             "--server", f"type=unixio,path={sock}", "--ctrl", f"type=unixio,path={sock}.ctrl",
-             "--flags", "not-need-init,startup-clear"],
-            stdout=subprocess.DEVNULL,
-        )  # fmt: skip
-        self.tpm.enter_context(server)
-        self.tpm.callback(server.kill)
-        wait_for_tpm(Path(f"{sock}.ctrl"))
-
-    def run_on_console(self, command):
-        tcti = {"TPM2TOOLS_TCTI": f"swtpm:path={self.folder}/tpm/sock"}
-        for line in ("tpm2_flushcontext --loaded-session", command.removeprefix("sudo ")):
-            subprocess.run(line.split(), env=os.environ | tcti, check=True, capture_output=True)
-
-    def copy_tpm_of(self, template):
-        self.tpm.close()
-        shutil.copy(template.folder / "tpm/tpm2-00.permall", self.folder / "tpm")
-        self.boot()
-
-    def take_secret(self):
-        secret = self.read("run/secret")
-        (self.folder / "run/secret").unlink(missing_ok=True)
-        return secret
-
-    def get_allowed_auths(self, _username):
-        return "publickey"
-
-    def check_channel_forward_agent_request(self, _channel):
-        self.is_agent_forwarded = True
-        return True
-
-    def check_channel_exec_request(self, channel, command):
-        self.commands.append(command.decode())
-        return super().check_channel_exec_request(channel, command)
-
-    def close(self):
-        self.tpm.close()
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-
-
-class Operator:
-    """A cluster folder in which kafka1 and kafka2 are machines, and all other hosts recorded."""
-
-    def __init__(self, folder, ready, inventory):
-        self.folder, self.ready, self.inventory = folder, ready, inventory
-        self.machines = {name: Machine(folder / name) for name in ("kafka1", "kafka2")}
-        self.one, self.two = self.machines.values()
-        self.pin = folder / "ca-trust/fake/hosts/kafka1.fake.test.pem"
-        key = f"{ssh_host.KEY.get_name()} {ssh_host.KEY.get_base64()}"
-        lines = [f"[127.0.0.1]:{it.port} {key}\n" for it in self.machines.values()]
-        (folder / "known_hosts").write_text("".join(lines))
-        (folder / "ssh_config").write_text("ForwardAgent no\nIdentityAgent none\n")
-        ssh_host.KEY.write_private_key_file(folder / "key")
-        shutil.copy(PROJECT / "config.py", folder)
-        inventory.all |= {
-            "ssh_hostname": "127.0.0.1", "ssh_user": "deploy", "ssh_key": "key",
-            "ssh_known_hosts_file": "known_hosts", "ssh_config_file": "ssh_config",
-            "ssh_strict_host_key_checking": "yes",
-        }  # fmt: skip
-        for name, machine in self.machines.items():
-            inventory.move(name, ssh_port=machine.port)
-
-    def run(self, *words, answer=""):
-        self.inventory.write(self.folder)
-        variables = {"HOME": str(self.folder)}
-        return forked_run(self.ready, self.folder, [*words], variables, answer, self.folder)
-
-    def deploy(self, *options, code=DELIVER, answer=""):
-        (self.folder / "own.py").write_text(code)
-        options = options if answer or "--dry" in options else ("-y", *options)
-        return self.run("pyinfra", "cluster.py", "own.py", *options, answer=answer)
-
-    def enroll(self, names="kafka1,kafka2", **options):
-        output = ended(self.deploy("--data", f"{CONFIRM}={names}", **options), 0)
-        assert self.one.take_secret() and self.two.take_secret()
-        return output
-
-    def refuses(self, *messages, options=(), **code):
-        output = ended(self.deploy(*options, **code), 1, *messages)
-        assert not self.one.take_secret()
-        return output
-
-    def read_identities(self):
-        """Return the pins, and all that runs have stored on the machines."""
-        paths = (*self.folder.glob("ca-trust/*/*/*"), *self.folder.glob("*/etc/strongbox/*"))
-        return {path: path.read_bytes() for path in paths}
-
-    def use_single_roles(self):
-        (self.folder / "config.py").unlink()
-        hosts = [it for it in self.inventory.groups["brokers"] if it[0] in self.machines]
-        self.inventory.groups = {"servers": hosts}
-
-
-@pytest.fixture
-def operator(tmp_path_factory, ready, inventory):
-    folder = tmp_path_factory.mktemp("tpm")  # a socket's path must be short
-    inventory.all["tls_ca_dir"] = "ca"
-    made = Operator(folder, ready, inventory)
-    yield made
-    for machine in made.machines.values():
-        machine.close()
-
-
-def printed_option(output):
-    (option,) = {*re.findall(rf"--data {CONFIRM}=[\w,:]+", output)}
-    return option.split()
-
-
 def test_hosts_enroll_in_one_step_and_then_need_no_further_command(operator):
     ended(operator.deploy(), 0)
     unpinned = len(operator.one.commands)
     operator.one.take_secret()
-    for _, data in operator.inventory.groups["brokers"][:2]:
-        data["common_host_identity"] = "tpm2"
-    option = printed_option(operator.refuses("kafka1: its TPM is not enrolled", "kafka2: its TPM"))
-    ended(operator.deploy("--dry", *option), 0, "would be enrolled")
+    option = ("--data", f"{CONFIRM}=kafka1,kafka2")
+    ended(operator.deploy("--dry", *option), 0, "would be pinned")
     assert not operator.pin.exists() and not [*operator.one.folder.glob("etc/strongbox/*.tpm2")]
     ended(operator.deploy(*option), 0, "commit ca-trust/fake/hosts/kafka1.fake.test.pem")
     sealed = operator.one.folder / "etc/strongbox/host-identity.tpm2"
@@ -264,7 +91,7 @@ def test_pin_is_replaced_only_by_a_confirmation_that_names_it(operator):
     first = ("--data", f"{CONFIRM}=kafka1,kafka2")
     option = printed_option(operator.refuses(f"kafka1: {REFUSED}", options=first))
     assert operator.read_identities() == before
-    for message in ("in place of", "kafka1: its TPM is enrolled already"):
+    for message in ("in place of", "kafka1: it is pinned already"):
         ended(operator.deploy(*option), 0, message)
     assert operator.one.take_secret()
     operator.one.boot(new_tpm=True)
@@ -278,8 +105,8 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     option = ("--data", f"{CONFIRM}=kafka1")
     declined = operator.deploy(*option, code=code, answer="no\n")
     assert not operator.read_identities()
-    ended(declined, 1, "Enroll TPMs")
-    ended(operator.deploy(*option, code=code, answer="\n"), 0, "is now enrolled")
+    ended(declined, 1, "Pin the confirmed hosts")
+    ended(operator.deploy(*option, code=code, answer="\n"), 0, "is now pinned")
     assert operator.one.take_secret()
 
     before = operator.read_identities()
@@ -288,7 +115,7 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     operator.one.commands.clear()
     operator.refuses("nothing was changed", options=option, code=code, answer="no\n")
     assert not operator.one.commands
-    ended(operator.deploy(*option, code=code, answer="\nno\n"), 1, "Enroll TPMs")
+    ended(operator.deploy(*option, code=code, answer="\nno\n"), 1, "Pin the confirmed hosts")
     assert operator.read_identities() == before and not operator.one.take_secret()
     ended(operator.deploy(*option, code=code, answer="\n\n"), 0, "in place of")
     assert operator.one.take_secret()
@@ -313,18 +140,15 @@ def test_only_yes_on_a_terminal_trusts_another_tpm(operator):
 def test_approved_run_stops_if_a_host_outside_its_limit_cannot_be_enrolled(operator):
     operator.two.tpm.close()
     options = ("--limit", "kafka1", "--data", f"{CONFIRM}=kafka2")
-    operator.refuses("kafka2: its TPM could not be enrolled", options=options, answer="\n")
+    operator.refuses("kafka2: it could not be pinned", options=options, answer="\n")
     operator.two.boot()
-    ended(operator.deploy(*options, answer="\n"), 0, "kafka2: its TPM is now enrolled")
+    ended(operator.deploy(*options, answer="\n"), 0, "kafka2 is now pinned")
 
 
-def test_refusal_begins_with_the_console_and_mentions_theft_only_with_a_pin(operator):
-    operator.inventory.groups["brokers"][0][1]["common_host_identity"] = "tpm2"
-    assert "stolen" not in operator.refuses("its TPM is not enrolled")
+def test_refusal_begins_with_the_console(operator):
     operator.enroll()
     operator.one.boot(new_tpm=True)
-    output = operator.refuses(f"kafka1: {REFUSED}\n    Check on the real machine's console")
-    assert "first enrollment" not in output
+    operator.refuses(f"kafka1: {REFUSED}\n    Check on the real machine's console")
 
 
 @takes_long
@@ -386,7 +210,7 @@ def test_enrolling_again_keeps_a_key_that_the_tpm_releases(operator):
     operator.enroll()
     pin = operator.pin.read_text()
     operator.pin.unlink()
-    assert "kafka2: its TPM is enrolled already" in operator.enroll()
+    assert "kafka2: it is pinned already" in operator.enroll()
     assert operator.pin.read_text() == pin
 
 
@@ -399,7 +223,7 @@ def test_other_hosts_are_served_while_one_is_refused(operator):
     ended(operator.deploy("--data", "skip_hosts=kafka1"), 0)
     assert operator.two.take_secret() and not operator.one.take_secret()
     both = ("--data", "skip_hosts=kafka1", "--data", f"{CONFIRM}=kafka1")
-    operator.refuses("kafka1 is skipped, so it cannot be enrolled", options=both)
+    operator.refuses("kafka1 is skipped, so it cannot be pinned", options=both)
 
 
 def test_verification_and_queries_report_a_refused_host(operator):
@@ -412,7 +236,7 @@ def test_verification_and_queries_report_a_refused_host(operator):
     assert json.loads(result.stdout)["host_identities"] == {"not proved": ["kafka1"]}
     (page,) = operator.folder.glob("evidence/fake/2*/report.html")
     assert '"bad">kafka1 did not prove its identity, 1 finding' in page.read_text()
-    ended(operator.run(*verify, "--data", f"{CONFIRM}=kafka1"), 1, "a verification enrolls no host")
+    ended(operator.run(*verify, "--data", f"{CONFIRM}=kafka1"), 1, "a verification pins no host")
 
 
 def test_impostor_is_critical_in_the_status(operator):
@@ -488,8 +312,8 @@ def test_machine_without_a_tpm_keeps_the_pin_and_is_told_the_way_out(operator):
     pin, sealed = operator.pin.read_text(), operator.one.read("etc/strongbox/host-identity.tpm2")
     operator.one.boot()
     operator.one.tpm.close()
-    way_out = "delete ca-trust/fake/hosts/kafka1.fake.test.pem"
-    operator.refuses("could not be enrolled", way_out, options=printed_option(operator.refuses()))
+    way_out = "delete any pin"
+    operator.refuses("could not be pinned", way_out, options=printed_option(operator.refuses()))
     assert operator.pin.read_text() == pin
     assert operator.one.read("etc/strongbox/host-identity.tpm2") == sealed
     operator.pin.unlink()

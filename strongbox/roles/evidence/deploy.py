@@ -46,6 +46,7 @@ from strongbox.roles.evidence.stored_report_reader import (
     find_previous_report,
     load_inheritance,
 )
+from strongbox.roles.volumes.names import MAIN
 
 Hosts = Mapping[str, ExpectedHost]
 
@@ -103,7 +104,10 @@ def _describe_uninspected_hosts(
         outage = f"{unreachable[name]}: bring it back, then run {unlock}"
         results[name] = HostInspection(problem=unreachable[name], outage=outage)
     for name, advice in unreachable.items():
-        if (pin := get_pin(inventory.get_host(name))) and pin.refusal:
+        pin = get_pin(inventory.get_host(name))
+        if pin and pin.claims_locked:
+            locked = {**locked, name: [MAIN]}
+        elif pin and pin.refusal:
             results[name] = HostInspection(
                 problem=pin.refusal.reasons[name],
                 outage=advice,
@@ -237,7 +241,7 @@ def _inspect_host_cached(
         pin = get_pin(inventory.get_host(name))
         return replace(
             _inspect_host(name, up),
-            has_proved_identity=bool(pin and pin.proven_on),
+            identity_place=pin.place if pin and pin.proven_on else "",
             is_root_on_encrypted_ebs=up[name].is_root_on_encrypted_ebs(),
         )
 

@@ -202,7 +202,7 @@ class HostInspection:
     :param assets: the host's entries in the cryptographic inventory.
     :param outage: the finding, with its fix, if the host is unreachable, refused or locked.
     :param other_service_states: the state of a shared host's other services, by unit.
-    :param has_proved_identity: the host has presented the certificate that its TPM seals.
+    :param identity_place: where it keeps the key with which it has proved its pin, if it has.
     :param is_root_on_encrypted_ebs: None if that is unknown.
     :param has_failed_proof: the host has a pin, and has not presented that certificate.
     :param claims_tpm_fault: it blames a known fault of its TPM for that.
@@ -215,7 +215,7 @@ class HostInspection:
     assets: AssetListing = field(default_factory=AssetListing)
     outage: str = ""
     other_service_states: Mapping[str, HostState] = field(default_factory=dict)
-    has_proved_identity: bool = False
+    identity_place: str = ""
     is_root_on_encrypted_ebs: bool | None = False
     has_failed_proof: bool = False
     claims_tpm_fault: bool = False

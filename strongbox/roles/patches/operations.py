@@ -15,7 +15,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
-from strongbox.engine import run_session
+from strongbox.engine import host_enrollment, run_session
 from strongbox.engine._call_format import HostCallError
 from strongbox.engine.fact_cache import query_uncached
 from strongbox.engine.host_calls import host_call
@@ -215,6 +215,11 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
     old_boot_id, deadline = _read_boot_id(host), time.monotonic() + _BOOTS_S
     if not old_boot_id:
         host.log("the host does not respond, so it was not rebooted: run again", logger.error)
+        return False
+    try:
+        host_enrollment.prepare_for_reboot(host)
+    except HostCallError as error:
+        host.log(f"the host was not rebooted: {error.reason}", logger.error)
         return False
     with suppress(HostCallError):  # the connection may end before the reply
         host_call(request_reboot).run_on(host)

@@ -236,6 +236,21 @@ def has_volume_to_set_up(name: str, hosts: Hosts) -> bool:
     )
 
 
+def is_new_host_of_known_volumes(hosts: Hosts) -> bool:
+    """Return whether the current host knows none of its volumes, although the folder knows one."""
+    volumes = hosts[host.name]
+    observed = _get_cached_volumes(volumes, host.name)
+    disks = [observed.get_disk(volume.volume) for volume in volumes.luks_volumes]
+    if has_volume_with_data(host.name, hosts) or any(disk.header.pins for disk in disks):
+        return False
+    with suppress(OperatorError):  # the steps for the keys report a damaged backup
+        return any(
+            header_authentication.list_header_backups(volume, volumes.key_backup_store)
+            for volume in volumes.luks_volumes
+        )
+    return False
+
+
 def find_volume_deviations(name: str, hosts: Hosts) -> list[str]:
     """Return one line for each volume of the named host that differs from the declaration."""
     findings = []

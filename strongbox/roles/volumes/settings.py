@@ -183,6 +183,13 @@ class VolumesSettings(RoleSettings):
         "deploys/unlock.py; the host stores no usable key) or `boot` (the host itself, through "
         "a key service).",
     )
+    unlock_on_ssh_key: bool = Field(
+        default=False,
+        json_schema_extra=WEAKER,
+        description="Weaker: deploys/unlock.py does not ask a locked host without a TPM for the "
+        "fingerprint on its console. Whoever has copies of its root disk and its volumes, and "
+        "takes its address, then receives their keys. For hosts without a console.",
+    )
     unlock_identity: str = Field(
         default="",
         description="File on the operator's machine with the credential that authenticates a host "

@@ -8,13 +8,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from strongbox.compliance.gap_types import Condition
-from strongbox.engine.host_identity import list_pin_paths
+from strongbox.engine.host.identity_files import IN_TPM, ON_VOLUME
+from strongbox.engine.host_identity import list_pin_paths, read_pin
 from strongbox.engine.recommendations import is_no_operation, judge_remote_server
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io import git
 from strongbox.operator_io.limited_read import read_file
 from strongbox.roles.kafka.settings import ClientListener
-from strongbox.roles.tls.pki import trust_anchor
+from strongbox.roles.tls.pki import certified_hosts, trust_anchor
 from strongbox.roles.tls.pki.cluster_cas import (
     CertificateAuthority,
     RotationStage,
@@ -72,8 +73,8 @@ def _has_unbound_credential(node: DeclaredHost) -> bool:
     return is_in_tpm and min(volumes.unlock_pcrs) > 15  # only PCRs 0 to 15 measure the boot
 
 
-def is_known_by_ssh_key_only(node: DeclaredHost) -> bool:
-    """A pin is enforced without the setting, and the setting refuses a host without a pin."""
+def find_identity_place(node: DeclaredHost) -> str | None:
+    """Return where a host keeps its pinned key; empty for a damaged pin, and None without one."""
     data = {
         "common_cluster": node.common.cluster,
         "common_hostname": node.common.hostname,
@@ -81,9 +82,20 @@ def is_known_by_ssh_key_only(node: DeclaredHost) -> bool:
         "tls_ca_dir": node.tls.ca_dir,
         "tls_trust_dir": node.tls.trust_dir,
     }
-    if node.common.host_identity != "ssh":
-        return False
-    return not any(path.exists() for path in list_pin_paths(node.name, data))
+    pin = read_pin(list_pin_paths(node.name, data))
+    return pin.place if pin else None
+
+
+def _trusts_ssh_key(cluster: Cluster) -> bool:
+    """A host that is not installed yet is pinned by its first run."""
+    installed = trust_anchor.list_subjects(_locate_anchor(cluster), certified_hosts.KIND)
+    for node in cluster.nodes.values():
+        place = find_identity_place(node)
+        if place is None and node.common.hostname in installed:
+            return True
+        if place in (None, ON_VOLUME) and node.volumes.unlock_on_ssh_key:
+            return True
+    return False
 
 
 def _locate_anchor(cluster: Cluster) -> Path:
@@ -156,8 +168,10 @@ def _lacks_siem(cluster: Cluster) -> bool | None:
 ALWAYS = _when("", lambda cluster: True)
 
 # Hosts and disks
-SSH_KEY_ONLY = _on_a_host("A host has no enrolled TPM", is_known_by_ssh_key_only)
-ENROLLED_TPM = _on_a_host("A host has an enrolled TPM", lambda it: not is_known_by_ssh_key_only(it))
+SSH_KEY_ONLY = _when("An installed host has no pin, or is unlocked on its SSH key", _trusts_ssh_key)
+ENROLLED_TPM = _on_a_host(
+    "A host proves its pin with a TPM", lambda it: find_identity_place(it) == IN_TPM
+)
 LUKS = _on_a_host("A host has LUKS volumes", _has_luks)
 VOLUMES = _on_a_host("A host has encrypted volumes", lambda node: node.volumes.layout)
 BOOT_UNLOCK = _on_a_host("A host unlocks its volumes at boot", _unlocks_at_boot)

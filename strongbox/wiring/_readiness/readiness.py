@@ -20,12 +20,10 @@ from strongbox.compliance._acceptance import find_acceptance_problem
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING, is_in_future, today_utc
 from strongbox.compliance.gap_types import GapKind, Risk, Severity
-from strongbox.engine.host_identity import list_pin_paths, normalize_certificate
 from strongbox.engine.recommendations import Recommended, judge_server
 from strongbox.engine.settings import RoleSettings, SettingsError
 from strongbox.inventory.cluster import ROLES, Cluster
 from strongbox.operator_io import git
-from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -66,7 +64,7 @@ _ORDER = (
     FOLDER_IN_GIT, *_UPGRADE_STEPS, EARLIER_RELEASES, _FORMER_HOSTS,
     "kafka_default_replication_factor", _WEAKER,
     "custody_kind", "custody_recipients", DATES_SETTING,
-    "common_host_identity", "tls_ca_key_service",
+    "tls_ca_key_service",
     "audit_siem", "audit_found", "metrics_port",
 )  # fmt: skip
 
@@ -286,20 +284,6 @@ def _assess_setting(
     yield item
 
 
-def _refine_host_identity(found: _Assessment) -> None:
-    def is_enrolled(name: str) -> bool:
-        paths = list_pin_paths(name, found.places.get_data(name))
-        try:
-            return bool(normalize_certificate(read_file(next(filter(Path.exists, paths)))))
-        except (StopIteration, OSError, ValueError):
-            return False
-
-    if missing := [name for name in found.hosts if not is_enrolled(name)]:
-        found.problems.append(f"no TPM is enrolled on {abbreviate(missing)}")
-        hosts = shlex.quote(",".join(missing))
-        found.after.append(_run("site", f"--common-identity-confirm {hosts}"))
-
-
 def _refine_cryptoperiods(found: _Assessment) -> None:
     cluster, usual_days = found.cluster, found.value
     kinds = _list_key_kinds(cluster)
@@ -485,7 +469,6 @@ def _add_cleanup_of_ca_key_files(found: _Assessment, cas: ClusterCas) -> None:
 
 #: For a setting whose value alone does not show that the protection is in place.
 _REFINEMENTS: Mapping[str, Callable[[_Assessment], None]] = {
-    "common_host_identity": _refine_host_identity,
     "evidence_cryptoperiod_days": _refine_cryptoperiods,
     "audit_siem": _refine_siem,
     "evidence_signing_key": _refine_signing,

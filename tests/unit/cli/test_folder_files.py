@@ -316,7 +316,7 @@ WRITERS = {
 WRITING_MODULES = """
     cli/ca_chain_commands cli/certs_report cli/evidence_period_summary cli/metrics
     cli/mirror_progress cli/mirror_setup cli/new_cluster project/__init__ project/pipelines
-    engine/host_enrollment
+    engine/console_fingerprints engine/host_enrollment
     roles/clients/client_bundle roles/custody/age_identity
     roles/custody/header_backup_list roles/custody/key_backups roles/custody/recovery_drill_log
     roles/evidence/report roles/evidence/report_signing roles/messages/signing_keys

@@ -20,7 +20,7 @@ from tests.support.hosts.ssh_host import SshHost
 
 PEM = serialization.Encoding.PEM
 DATA = {"common_cluster": "payments", "common_hostname": "kafka1.test"}
-TPM = {"common_host_identity": "tpm2"}
+CONFIRMED = {"given": {CONFIRM_SETTING: "kafka1"}}
 
 
 @pytest.fixture(autouse=True)
@@ -58,24 +58,24 @@ def write_pin(name, content):
 def test_pin_is_in_the_trust_anchor(settings):
     tls = TlsSettings.load(settings)
     anchor = locate_anchor(cluster_ca_folder(tls.ca_dir, "payments"), tls.trust_dir)
-    assert get_pin(make_host(**TPM, **settings)).path == anchor / "hosts/kafka1.test.pem"
+    assert get_pin(make_host(**CONFIRMED, **settings)).path == anchor / "hosts/kafka1.test.pem"
 
 
 @pytest.mark.parametrize("name", ["../../x", ".".join(["a" * 63] * 3 + ["a" * 61])])
 def test_any_host_name_has_a_usable_pin_file(name):
     write_pin("other", b"")
     assert get_pin(make_host(common_hostname=name)) is None
-    path = get_pin(make_host(common_hostname=name, **TPM)).path
+    path = get_pin(make_host(common_hostname=name, **CONFIRMED)).path
     path.touch()
     assert path.parent == Path("ca-trust/payments/hosts")
 
 
 @pytest.mark.parametrize(
     "data",
-    [{}, {"common_host_identity": "ssh"}, {"volumes_host": "old.test"},
+    [{}, {"volumes_host": "old.test"},
      {"common_hostname": "new.test", "volumes_host": "kafka1.test"}],
 )  # fmt: skip
-def test_pin_applies_without_the_setting_and_follows_the_volumes(data):
+def test_pin_follows_the_volumes(data):
     certificate, _ = make_identity()
     write_pin("kafka1.test", certificate.replace(b"\n", b"\r\n"))  # as Git may check it out
     assert get_pin(make_host("renamed", **data)).certificate == certificate.decode()
@@ -126,17 +126,18 @@ def test_login_that_defeats_a_pin_is_refused_only_with_one(data, problem):
         ({CONFIRM_SETTING: "kafka1"}, "is for one run"),
         ({"given": {CONFIRM_SETTING: "kafka1,all"}}, "there is no host 'all'"),
         ({"given": {CONFIRM_SETTING: True}}, "there is no host 'True'"),
-        ({"common_host_identity": "tpm"}, "should be 'ssh' or 'tpm2'"),
+        ({"given": {CONFIRM_SETTING: "kafka1:12ab-34cd"}}, "'12ab-34cd' is no fingerprint"),
     ],
 )
-def test_stored_or_unknown_confirmation_and_misspelt_setting_are_refused(data, problem):
+def test_stored_unknown_or_incomplete_confirmation_is_refused(data, problem):
     (found,) = prepare_pinned_hosts([make_host(**data)])
     assert problem in found
 
 
 @pytest.mark.parametrize("problem", ["the login used a password", "the SSH agent is forwarded"])
 def test_unsafe_login_that_has_happened_gets_no_command(tmp_path, problem):
-    server = SshHost(tmp_path / "kafka1", **DATA, **TPM)
+    write_pin("kafka1.test", make_identity()[0])
+    server = SshHost(tmp_path / "kafka1", **DATA)
     try:
         if "password" in problem:
             server.client.auth_handler.auth_method = "password"

@@ -25,6 +25,7 @@ from strongbox.engine.host.path_probes import (
     read_path_state,
 )
 from strongbox.engine.host.probe_helpers import command_stdout
+from strongbox.engine.host.root_encryption import is_root_encrypted
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     OF_TOPIC,
@@ -62,7 +63,6 @@ from strongbox.roles.evidence.host.host_state import (
     ZnodeQuery,
 )
 from strongbox.roles.evidence.host.jar_listing import list_jars
-from strongbox.roles.evidence.host.root_encryption import is_root_encrypted
 from strongbox.services.host.service_state import (
     RELOAD_S,
     RENEWED,

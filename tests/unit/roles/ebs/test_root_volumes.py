@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.engine.host.identity_files import IN_TPM
 from strongbox.roles.ebs import evidence
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport
@@ -58,7 +59,7 @@ def test_root_volume_is_unknown_on_aws_without_an_instance_id(cluster):
 def test_report_states_root_volumes_and_identities_without_failing():
     def host(on_dm_crypt, on_ebs, has_tpm=False):
         seen = inspected(is_root_encrypted=on_dm_crypt)
-        return replace(seen, is_root_on_encrypted_ebs=on_ebs, has_proved_identity=has_tpm)
+        return replace(seen, is_root_on_encrypted_ebs=on_ebs, identity_place=IN_TPM * has_tpm)
 
     hosts = {
         "kafka1": host(False, True, has_tpm=True), "kafka2": host(False, None),

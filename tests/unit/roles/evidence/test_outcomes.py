@@ -12,6 +12,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from strongbox.compliance.check_types import Check, CheckResult, PassEvidence, RoleCheck
 from strongbox.engine import fact_cache
+from strongbox.engine.host.identity_files import IN_TPM, extract_certificate, generate_identity
 from strongbox.inventory.cluster import ROLES
 from strongbox.roles.evidence import (
     canary_crash_proof,
@@ -56,6 +57,10 @@ def hosts_with_every_check(folder):
     provider = {name: f"https://login.test/{name}" for name in ("issuer", "keys", "tokens")}
     provider |= {"audience": "kafka", "claim": "azp", "application_proof": {"client_id": "{azp}"}}
     oidc = {"port": 9097, "auth": "oidc", "provider": provider, "applications": {"shop": "shop-1"}}
+    (folder / "pinned/payments/hosts").mkdir(parents=True, exist_ok=True)
+    for name in hosts(folder):
+        pin = folder / f"pinned/payments/hosts/{name}.pem"
+        pin.write_bytes(extract_certificate(generate_identity(IN_TPM)))
     listeners = {"USERS": {"port": 9095, "auth": "scram"}, "STAFF": oidc}
     return [
         hosts(folder, volumes_layout={"main": DISK, "data": EBS}, kafka_listeners=listeners),
@@ -65,7 +70,9 @@ def hosts_with_every_check(folder):
             controller_key_exchange="hybrid",
             kafka_rack="a",
         ),
-        hosts(folder, **external, evidence_scanner="cat {sbom}", common_host_identity="tpm2"),
+        hosts(
+            folder, **external, evidence_scanner="cat {sbom}", tls_trust_dir=str(folder / "pinned")
+        ),
     ]
 
 

@@ -15,7 +15,7 @@ from tests.unit.roles.evidence.report_support import NOW, shown
 
 
 def verify(folder, **settings):
-    declared = hosts(folder, **settings)
+    declared = hosts(folder, volumes_unlock_on_ssh_key=True, **settings)
     looked = dict.fromkeys(declared, HostInspection())
     answers = evaluate_all_checks(declared, {}, NOW)
     return VerificationReport.from_results("payments", declared, looked, answers, NOW)
@@ -72,7 +72,7 @@ def test_questions_and_general_limits_are_collapsed_after_the_risks_to_act_on(fe
         ["keys-in-sudo-recordings", "weak-ssh-algorithms"],
         ["redaction-misses-secrets"],
     ]
-    assert "<code>common_host_identity = &#34;tpm2&#34;</code>" in parts[0]
+    assert "<code>strongbox run site</code>" in parts[0]
     groups = [it["group"] for it in json.loads(few.as_json())["risks"]]
     assert groups == ["action", "question", "action", "limit", "question"]
 
@@ -113,7 +113,7 @@ def test_risk_with_an_unknown_condition_is_listed_as_assumed(report):
         ("2030-04-30", "Acceptance expired on 2030-04-30: &lt;no TPMs&gt;"),
     ],
 )
-@pytest.mark.parametrize("name", ["stolen-root-disk", "common_host_identity"])
+@pytest.mark.parametrize("name", ["stolen-root-disk", "volumes_unlock_on_ssh_key"])
 def test_accepted_risk_stays_listed_with_its_reason(report, name, until, text):
     accepted = {name: {"reason": "<no TPMs>", "until": until}}
     assert text in replace(report, accepted=accepted).as_html("")

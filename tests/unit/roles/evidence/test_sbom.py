@@ -7,9 +7,9 @@ import zipfile
 
 import pytest
 
+from strongbox.engine.host.root_encryption import is_device_encrypted, is_root_encrypted
 from strongbox.roles.evidence.host.host_state import Unreadable
 from strongbox.roles.evidence.host.jar_listing import list_jars
-from strongbox.roles.evidence.host.root_encryption import is_device_encrypted, is_root_encrypted
 from strongbox.roles.evidence.model import HostInspection
 from strongbox.roles.evidence.report import VerificationReport, store_report
 from strongbox.roles.evidence.stored_report_reader import load_stored_reports
@@ -125,7 +125,7 @@ def test_root_encryption_is_that_of_the_last_mount_on_root(device, expected, tmp
         "30 25 8:1 / /boot rw,relatime shared:2 - ext4 /dev/sda1 rw\n"
     )
     monkeypatch.setattr(
-        "strongbox.roles.evidence.host.root_encryption.Path",
+        "strongbox.engine.host.root_encryption.Path",
         lambda first, *others: tmp_path.joinpath(first.lstrip("/"), *others),
     )
     assert is_root_encrypted() is expected
