@@ -21,6 +21,8 @@ from pathlib import Path
 from bench.acknowledged import PARTITIONS
 from bench.figures import options, table
 from bench.own_lab import OwnLab, measure_in_turns
+from lab import lifecycle
+from lab.consoles import format_fingerprint_option
 from lab.state import PROJECT
 
 BROKER, _CLIENT = "kafka1", "admin/librdkafka.properties"
@@ -55,7 +57,10 @@ def cut_power(own: OwnLab, topics: list[str]) -> list[tuple[object, ...]]:
                 [*pool.map(partial(own.run, "-m", "lab", "cut"), hosts)]
                 for host in hosts:
                     own.run("-m", "lab", "start", host)
-                own.run("-m", "pyinfra", "-y", "inventories/lab.py", "deploys/unlock.py")
+                driver = lifecycle.driver(own.lab)
+                consoles = {host.name: driver.console(host) for host in own.lab.hosts()}
+                unlock = ("deploys/unlock.py", *format_fingerprint_option(consoles))
+                own.run("-m", "pyinfra", "-y", "inventories/lab.py", *unlock)
                 time.sleep(_AFTER_S)
             finally:
                 stop.touch()

@@ -17,6 +17,7 @@ from rich.console import Console
 from rich.table import Table
 
 from lab import fetch, image, lifecycle, network, prerequisites
+from lab.consoles import format_fingerprint_option
 from lab.describe import describe
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.host_logs import LogSource, save_host_logs
@@ -284,7 +285,7 @@ def pid(lab: Lab, host: str) -> None:
 @click.argument("host")
 @click.pass_obj
 def console(lab: Lab, host: str) -> None:
-    """Print a host's boot log."""
+    """Print a host's console: its boot log, and the fingerprint that an unlock asks for."""
     output = lifecycle.driver(lab).console(lab.host(host))
     if not output.exists():
         raise LabError(f"{host} was never started: python -m lab start {host}")
@@ -333,7 +334,9 @@ def _run(lab: Lab, messages: int, verify: bool, size: dict[str, Any]) -> None:
     _step("creating the CAs and the operator's age identity, unless they exist",
           *_STRONGBOX, "ca", "init", "-i", INVENTORY, quiet=True)  # fmt: skip
     if not is_new and any(_is_closed(lab, host) for host in lab.hosts() if lab.disks(host)):
-        _step("unlocking the volumes", *_PYINFRA, "deploys/unlock.py")
+        consoles = {host.name: lifecycle.driver(lab).console(host) for host in lab.hosts()}
+        fingerprints = format_fingerprint_option(consoles)
+        _step("unlocking the volumes", *_PYINFRA, "deploys/unlock.py", *fingerprints)
     _step("provisioning", *_PYINFRA, "deploys/site.py")
     _issue_bundle(lab, "admin", "--operator")
     _issue_bundle(lab, "demo")

@@ -10,10 +10,12 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from rich.console import Console
 from rich.table import Table
 
+from lab.consoles import format_fingerprint_option
 from lab.state import PROJECT, LabError
 from lab.vagrant import machines, plan
 from lab.vagrant.machines import RecordedMachine
@@ -93,7 +95,10 @@ class Proof:
             with self._step(f"reboot of {item.name}"):
                 self._reboot(item)
         with self._step("unlocking"):
-            self._python("-m", "pyinfra", "-y", INVENTORY, UNLOCK)
+            folder = Path(plan.read(os.environ).consoles)
+            consoles = {item.name: folder / f"{item.name}.log" for item in made}
+            fingerprints = format_fingerprint_option(consoles)
+            self._python("-m", "pyinfra", "-y", INVENTORY, UNLOCK, *fingerprints)
         with self._step("messages are still there, and more go through"):
             self._load(self.messages, "--kept")
             self._load(self.messages, *sending)

@@ -22,6 +22,7 @@ from tests.support.aws.lab_instances import Instances, instances_in
 from tests.support.aws.simulated import printed_policy
 from tests.support.aws.simulated.ec2 import tags_of
 from tests.support.aws.simulated.iam import MANUAL
+from tests.support.cluster.host_proofs import run_confirming_replacements
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside
@@ -82,7 +83,10 @@ class Operator:
         return result.stdout + result.stderr
 
     def deploy(self, name, *options):
-        return self.succeeds("pyinfra", INVENTORY, f"deploys/{name}.py", "-y", *options)
+        words = ("pyinfra", INVENTORY, f"deploys/{name}.py", "-y", *options)
+        result = run_confirming_replacements(self.run, *words)
+        assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
+        return result.stdout + result.stderr
 
     def load(self, topic, *options):
         client = self.folder / "clients/admin/librdkafka.properties"

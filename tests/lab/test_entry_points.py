@@ -16,6 +16,7 @@ from cryptography import x509
 from lab import network
 from lab.state import USER
 from tests.fake.conftest import ended
+from tests.support.cluster.host_proofs import remember_consoles
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import changed
 from tests.support.cluster.topologies import lab_beside
@@ -240,6 +241,8 @@ def test_certificate_and_volume_key_rotations_do_not_restart_kafka(project):
 
 def test_after_a_reboot_kafka_waits_for_the_unlock(project):
     project.cluster.tool("reboot", HOST)
+    ended(project.pyinfra("deploys/unlock.py", "-y"), 1, "says that it is locked")
+    remember_consoles(project.cluster.lab, project.folder)
     assert project.ssh("systemctl start kafka; systemctl is-active kafka || :") == "inactive"
     for deploy in (SITE, "deploys/rotate_certs.py"):
         ended(project.pyinfra(deploy, "-y"), 1, "deploys/unlock.py")

@@ -168,13 +168,15 @@ def test_report(cluster, follow):
     report = json.loads(read_newest(cluster))
     risks = {it["id"] for it in report["risks"]}
     inherited = {"keys-in-sudo-recordings", "former-sidecar-keys", "skipped-upgrade-steps"}
-    assert "stolen-root-disk" in risks and not risks & {*inherited, "adopted-record-limit"}
+    assert not risks & {*inherited, "adopted-record-limit"}
+    assert "high" not in {it["severity"] for it in report["risks"]}
+    assert report["host_identities"] == {"encrypted volume": [HOST]}
     summary = summarize(cluster.lab, report, messages=1000, stored_bytes=617)
     _MAKE_LAB.assert_printed("\n".join(["This lab has shown:", *summary]))
 
 
 def test_unlock_after_a_power_cut(cluster, follow):
-    reboot, status, unlock, read_message = _REBOOT
+    reboot, status, read_console, unlock, read_message = _REBOOT
     cluster.ssh(HOST, "sync")  # Kafka acknowledges records before they are on disk
     cluster.tool("cut", HOST)
     follow(reboot)
@@ -187,6 +189,11 @@ def test_unlock_after_a_power_cut(cluster, follow):
         journalctl -b -u kafka -o cat; systemctl reset-failed; umount /srv/strongbox"""
     assert "strongbox guard: /srv/strongbox" in cluster.ssh(HOST, on_another_file_system)
     assert "unlock" in follow(status, status=2)
+
+    with cluster.vouching_for_no_host():
+        refusal = cluster.refused("unlock")
+    fingerprint = follow(read_console).strip().partition(":")[2]
+    assert "says that it is locked" in refusal and fingerprint not in refusal
 
     cluster.declare(kafka_client_port=9095)  # not applied, so the broker starts with its old port
     follow(unlock)

@@ -1,4 +1,4 @@
-"""One host with LUKS and a TPM: enrollment, a copy of its disks, power cuts, and a cleared TPM.
+"""One host with LUKS, without and then with a TPM: copies of its disks, reboots, a cleared TPM.
 
 The last steps, a heap dump and `prove`, need a guest with the lab's usual volume.
 """
@@ -9,19 +9,34 @@ import sys
 
 import pytest
 
+from lab import lifecycle
+from lab.consoles import read_fingerprint
 from lab.state import PROJECT, USER
 from tests.scenarios.kraft_support import SCRAM_PORT, new_secret
 from tests.scenarios.long import tpm_support as support
 from tests.support.cluster.run_results import changed
+from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 _HOST = "kafka1"
 _REFUSAL = "it did not prove its identity"
+_LOCKED = "it says that it is locked"
+_SENDERS = ("site", "unlock", "rotate_certs", "access")
 _DEPLOYS = sorted(it.stem for it in (PROJECT / "deploys").glob("*.py"))
 _ANSWERING = ("sh", "-c", 'echo "$0" | "$@"')
 _DATA = {"prove": {"evidence_allow_crashes": True, "evidence_prove": "lab"}}
+
+
+@pytest.fixture(autouse=True)
+def _operator_does_only_what_a_step_says(cluster):
+    with cluster.vouching_for_no_host():
+        yield
+
+
+def _read_console(cluster):
+    return read_fingerprint(lifecycle.driver(cluster.lab).console(cluster.lab.host(_HOST)))
 
 
 def _list_calls(cluster):
@@ -37,7 +52,6 @@ def _read_pins(cluster):
 
 def test_install_without_a_tpm(cluster):
     cluster.up("--driver", "uml", "--hosts", "1")
-    support.connect_to_tpm(cluster, _HOST)
     cluster.declare(kafka_heap="1g")  # more pages than Debian 12's vm.max_map_count allows
     cluster.declare(
         "brokers",
@@ -45,30 +59,79 @@ def test_install_without_a_tpm(cluster):
         kafka_users={"partner": {"sha512_file": new_secret(cluster, "partner")}},
     )
     cluster.install()
-
-
-def test_enroll_without_a_restart(cluster):
-    pids = cluster.pids()
-    cluster.declare(common_host_identity="tpm2")
-    refusal = cluster.refused("site")
-    assert "its TPM is not enrolled" in refusal
-    (option,) = re.findall(r"repeat the command with (--data \S+)", refusal)
-    assert "could not be enrolled" in cluster.refused("site", *option.split())
-    with support.running_tpm(cluster, "own"):
-        cluster.deploy("site", "--dry", *option.split())
-        site = (sys.executable, "-m", "strongbox", "run", "site", *option.split())
-        assert "nothing was changed" in cluster.run(*_ANSWERING, "no", *site).stderr
-        assert not _read_pins(cluster)
-        approved = cluster.run(*_ANSWERING, "", *site)
-        assert approved.returncode == 0 and "is now enrolled" in approved.stderr, approved.stderr
-    assert changed(cluster.site()) == {}
-    assert cluster.pids() == pids
     assert _read_pins(cluster)
 
 
 @pytest.mark.no_ledger
-def test_copy_of_the_disks_gets_nothing(cluster):
-    cluster.declare(common_host_identity=None)  # the pin alone is enough
+@pytest.mark.parametrize("has_data", [False, True], ids=["root disk", "all disks"])
+def test_copy_gets_nothing_without_a_tpm(cluster, has_data):
+    """The operator gives the fingerprint that the real host's console has shown."""
+    pins, real = _read_pins(cluster), _read_console(cluster) or "0" * 24
+    with support.booted_from_copied_disks(cluster, _HOST, has_data):
+        own = _read_console(cluster)
+        for name in _SENDERS:
+            refusal = cluster.refused(name)
+            assert _LOCKED in refusal and own not in refusal, name
+        given = {"common_identity_confirm": f"{_HOST}:{real}"}
+        assert "does not have the key of the fingerprint" in cluster.refused("unlock", **given)
+        assert _LOCKED in cluster.refused("site", volumes_unlock_on_ssh_key=True)
+        cluster.ssh(_HOST, "rm -r /etc/strongbox /opt/strongbox")  # it claims to be new
+        assert _REFUSAL in cluster.refused("site")
+        assert _list_calls(cluster) == set()
+        assert cluster.ssh(_HOST, "ls /dev/mapper; ls -A /srv/strongbox") == "control\n"
+    assert _read_pins(cluster) == pins
+
+
+def test_one_command_and_one_fingerprint_unlock_the_original(cluster):
+    assert _read_console(cluster) in cluster.ssh(_HOST, "cat /etc/issue.d/*.issue")
+    code, shown = converse(
+        [sys.executable, "-m", "strongbox", "run", "unlock", "-y"],
+        [(f"Fingerprint of {_HOST}", _read_console(cluster))],
+        cwd=cluster.folder, env=cluster.environment(),
+    )  # fmt: skip
+    assert code == 0, shown
+
+
+def test_patching_and_renewal_need_no_operator(cluster):
+    pins, before = _read_pins(cluster), _read_console(cluster)
+    cluster.hang_up()
+    cluster.deploy("patch_hosts", patch_reboot=True)
+    assert _read_console(cluster) != before
+    assert cluster.ssh(_HOST, "ls /etc/strongbox/host-identity.*").endswith(
+        "/host-identity.pinned\n"
+    )
+    cluster.deploy("rotate_certs")
+    assert _read_pins(cluster) == pins
+
+
+def test_move_the_key_into_a_tpm_without_a_restart(cluster):
+    pids, pins = cluster.pids(), _read_pins(cluster)
+    support.connect_to_tpm(cluster, _HOST)
+    cluster.hang_up()
+    page = (PROJECT / "docs/host-identity.md").read_text()
+    cluster.ssh(_HOST, re.search("(?m)^sudo rm .*", page)[0])
+    (option,) = re.findall(r"repeat the command with (--data \S+)", cluster.refused("unlock"))
+    with support.running_tpm(cluster, "own"):
+        unlock = (sys.executable, "-m", "strongbox", "run", "unlock", *option.split())
+        assert "nothing was changed" in cluster.run(*_ANSWERING, "no", *unlock).stderr
+        assert _read_pins(cluster) == pins
+        assert "with a key sealed by its TPM" in cluster.deploy("unlock", *option.split())
+    cluster.deploy("site")
+    assert changed(cluster.site()) == {}
+    assert cluster.pids() == pids
+
+
+@pytest.mark.no_ledger
+def test_copy_of_the_root_disk_gets_nothing_with_a_tpm(cluster):
+    copy = support.booted_from_copied_disks(cluster, _HOST, has_data=False)
+    with copy, support.running_tpm(cluster, "thief"):
+        for name in _SENDERS:
+            assert _REFUSAL in cluster.refused(name), name
+        assert _list_calls(cluster) == set()
+
+
+@pytest.mark.no_ledger
+def test_copy_of_all_disks_gets_nothing_with_a_tpm(cluster):
     pin = _read_pins(cluster)
     with support.booted_from_copied_disks(cluster, _HOST), support.running_tpm(cluster, "thief"):
         for name in _DEPLOYS:

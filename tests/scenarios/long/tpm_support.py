@@ -48,14 +48,18 @@ def clear_tpm(cluster, host):
 
 
 @contextmanager
-def booted_from_copied_disks(cluster, host):
-    """During the block, a guest with copies of the host's disks has its address."""
+def booted_from_copied_disks(cluster, host, has_data=True):
+    """During the block, a guest with copies of the host's disks has its address.
+
+    :param has_data: otherwise, only the root disk is copied, and the others are empty.
+    """
     cluster.tool("stop", host)
     disks = [disk.image for disk in cluster.lab.disks(cluster.lab.host(host))]
     images = [cluster.lab.host_folder(host) / "root.cow", *disks]
     for image in images:
         original = image.rename(f"{image}.original")
-        subprocess.run(["cp", "--sparse=always", original, image], check=True)
+        copy = ["cp", "--sparse=always"] if has_data or image not in disks else ["truncate", "-r"]
+        subprocess.run([*copy, original, image], check=True)
     try:
         cluster.tool("start", host)
         yield

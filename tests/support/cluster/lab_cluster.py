@@ -24,6 +24,7 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from lab.state import PROJECT, Lab
 from strongbox.roles.custody import age_identity
 from tests.fake.conftest import forked_run
+from tests.support.cluster import host_proofs
 from tests.support.cluster.lab_command import traces
 from tests.support.execution.approval import run_approving
 from tests.support.execution.speed import HANGS_S
@@ -88,6 +89,7 @@ class Cluster:
     busy: Lock = field(default_factory=Lock, repr=False)
     folder: Path = field(default=PROJECT, repr=False)
     approves: bool = field(default=True, init=False, repr=False)
+    vouches: bool = field(default=True, init=False, repr=False)
 
     @property
     def hosts(self) -> list[str]:
@@ -117,6 +119,9 @@ class Cluster:
         kept = {key: value for key, value in os.environ.items() if not key.startswith("PYINFRA_")}
         if self.folder != PROJECT:
             kept["PYTHONPATH"] = str(PROJECT)  # the lab's inventory imports `lab`
+        if self.vouches:
+            host_proofs.remember_consoles(self.lab, self.folder)
+        kept |= host_proofs.locate_operator_state(self.lab)
         return kept | {"STRONGBOX_LAB": self.lab.name, "PYINFRA_PROGRESS": "off"} | more
 
     @contextmanager
@@ -131,8 +136,22 @@ class Cluster:
         finally:
             self.approves = before
 
+    @contextmanager
+    def vouching_for_no_host(self) -> Iterator[None]:
+        """Let a run in the block refuse a locked or replaced host.
+
+        Elsewhere, commands know the consoles' fingerprints, and a replacement is confirmed.
+        """
+        before, self.vouches = self.vouches, False
+        try:
+            yield
+        finally:
+            self.vouches = before
+
     def _run_approving(self, run: Callable[..., Result], *words: str) -> Result:
-        return run_approving(run, *words) if self.approves else run(*words)
+        if self.approves:
+            run = partial(run_approving, run)
+        return host_proofs.run_confirming_replacements(run, *words) if self.vouches else run(*words)
 
     def run(self, *command: str, **environment: str) -> Result:
         return self._run_approving(partial(self._run_once, **environment), *command)
