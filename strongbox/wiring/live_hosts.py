@@ -22,7 +22,7 @@ from strongbox.wiring.host_context import get_host_context
 def refuse_live_hosts(cluster: Cluster) -> None:
     """Stop the run if the current host has not proved its pin, and another host sees it serve."""
     pin = get_pin(inventory.get_host(host.name))
-    if not pin or _has_proved_its_pin(host.name):
+    if not pin or pin.proof not in (Proof.CONSOLE, Proof.SSH_KEY):
         return
     node = cluster.nodes[host.name]
     listeners = get_host_context(cluster, host.name).listeners
@@ -42,9 +42,8 @@ def refuse_live_hosts(cluster: Cluster) -> None:
 
 
 def _has_proved_its_pin(name: str) -> bool:
-    """A host without a pin, or a confirmed one, counts too."""
     pin = get_pin(inventory.get_host(name))
-    return not pin or pin.is_waived or pin.proof not in (Proof.CONSOLE, Proof.SSH_KEY)
+    return bool(pin and pin.proof is Proof.PIN)
 
 
 def _choose_witnesses(cluster: Cluster) -> list[str]:

@@ -65,6 +65,11 @@ def open_volume(machine):
 
 @pytest.fixture(autouse=True)
 def _volumes(operator):
+    operator.inventory.everywhere(
+        custody_recipients=[str(Identity.generate().to_public())],
+        volumes_unencrypted=False,
+        volumes_layout={"main": {"device": "/dev/disk/by-id/main", "min_gib": 0, "max_gib": 1}},
+    )
     devices = []
     for machine in operator.machines.values():
         (machine.folder / "no-tpm").touch()
@@ -165,13 +170,7 @@ def test_new_volume_gets_the_key_from_memory_or_a_new_one_after_the_console(oper
 
 def test_host_that_claims_to_be_new_needs_one_confirmation(operator):
     install(operator)
-    main = {"device": "/dev/disk/by-id/main", "min_gib": 0, "max_gib": 1}
-    operator.inventory.everywhere(
-        custody_recipients=[str(Identity.generate().to_public())],
-        volumes_unencrypted=False,
-        volumes_layout={"main": main},
-        volumes_unlock_on_ssh_key=True,
-    )
+    operator.inventory.all["volumes_unlock_on_ssh_key"] = True
     shutil.rmtree(operator.one.folder / "etc/strongbox")
     operator.one.boot()
     option = printed_option(operator.refuses(f"kafka1: {REFUSED}", code=UNLOCK))

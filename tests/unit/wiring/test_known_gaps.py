@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.compliance.gap_types import GapKind, Severity
+from strongbox.engine.host.identity_files import IN_TPM, extract_certificate, generate_identity
 from strongbox.inventory.cluster import ROLES
 from strongbox.roles.tls.pki import trust_anchor
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
@@ -68,7 +69,7 @@ def test_risks_are_sorted_by_severity():
 
 
 CLOSED_BY_SETTINGS = [
-    ("stolen-root-disk", {}, {"common_host_identity": "tpm2"}),
+    ("stolen-root-disk", {"volumes_unlock_on_ssh_key": True}, {"volumes_unlock_on_ssh_key": False}),
     ("tpm-serves-any-system", {**BOOT, "volumes_unlock_pcrs": [16]}, {"volumes_unlock_pcrs": [7]}),
     (
         "unlock-credential-on-disk",
@@ -117,14 +118,21 @@ def test_gap_of_a_feature_applies_only_with_that_feature(name, settings):
 def test_unknown_condition_counts_as_applying_unless_settings_rule_it_out():
     assert risks()["keys-in-sudo-recordings"] is False
     assert "copied-virtual-tpm" not in risks()
-    assert risks(common_host_identity="tpm2")["copied-virtual-tpm"] is False
+    Path("ca-trust/payments/hosts").mkdir(parents=True)
+    Path("ca-trust/payments/hosts/node1.test.pem").write_bytes(
+        extract_certificate(generate_identity(IN_TPM))
+    )
+    assert risks()["copied-virtual-tpm"] is False
     assert "untested-application-proof" not in risks()
     assert risks(**oidc())["untested-application-proof"] is False
 
 
-def test_pins_close_the_stolen_root_disk_only_if_every_host_has_one():
+def test_pins_close_the_stolen_root_disk_only_if_every_installed_host_has_one():
     pins = Path("ca-trust/payments/hosts")
     pins.mkdir(parents=True)
+    assert "stolen-root-disk" not in risks()
+    for number in (1, 2, 3):
+        trust_anchor.write_list(pins.parent, "certified", f"node{number}.test", ["holds CN=a"])
     for number in (1, 2, 3):
         assert "stolen-root-disk" in risks()
         (pins / f"node{number}.test.pem").touch()
