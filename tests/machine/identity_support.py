@@ -23,7 +23,7 @@ REFUSED = "it did not prove its identity"
 SUDO = """#!/bin/sh
 shift 2; [ -e no-tpm ] || export SYSTEMD_TPM2_DEVICE=swtpm:path=$PWD/tpm/sock
 exec unshare --mount sh -ec 'mount --bind etc /etc; mount --bind run /run; mount --bind opt /opt
-mount --bind local /usr/local; [ ! -e /dev/console ] || mount --bind console /dev/console
+[ ! -e /dev/console ] || mount --bind console /dev/console
 [ ! -e /dev/tpmrm0 ] || { mkdir -p /run/systemd; : >/run/systemd/container; }
 [ ! -e run/open ] || mount "$(cat run/open)" /mnt
 exec "$@"' sudo "$@"
@@ -42,7 +42,7 @@ class Machine(ssh_host.SshHost):
     def __init__(self, folder):
         self.folder, self.login, self.commands, self.tpm = folder, "", [], ExitStack()
         self.is_agent_forwarded = False
-        for name in ("etc", "run", "opt", "local"):
+        for name in ("etc", "run", "opt"):
             (folder / name).mkdir(parents=True)
         for name in ("os-release", "passwd", "group", "ld.so.cache"):
             shutil.copy(f"/etc/{name}", folder / "etc")

@@ -40,10 +40,9 @@ CONSOLE_DIGITS = 24
 _FILE_ON_VOLUME = ".host-identity.pem"
 _REBOOT_IDENTITY = "/etc/strongbox/host-identity.reboot"
 _BOOT_IDENTITY = f"{MEMORY_FOLDER}/boot.pem"
-_SCRIPT_PATH = "/usr/local/libexec/strongbox/show-fingerprint"
+_SCRIPT_PATH = "/etc/strongbox/host-identity.sh"
 _UNIT_PATH = "/etc/systemd/system/host-identity.service"
 _SHOW_FINGERPRINT = f"""\
-#!/bin/sh
 # Written by strongbox. Creates a key for this boot, and shows its fingerprint on the console.
 set -eu; umask 077
 mkdir -p {MEMORY_FOLDER}; cd {MEMORY_FOLDER}; exec 9>lock; flock 9
@@ -59,11 +58,12 @@ _UNIT = f"""\
 # Written by strongbox.
 [Unit]
 Description=Show this boot's fingerprint on the console
+ConditionPathExists={_SCRIPT_PATH}
 Before=ssh.service sshd.service systemd-user-sessions.service
 
 [Service]
 Type=oneshot
-ExecStart={_SCRIPT_PATH}
+ExecStart=/bin/sh {_SCRIPT_PATH}
 TimeoutStartSec=60
 
 [Install]
@@ -146,13 +146,12 @@ def leave_identity_for_reboot() -> bytes:
     return extract_certificate(identity)
 
 
-def _list_missing_files(place: str) -> list[tuple[Path, bytes, int]]:
-    """Return the path, content and mode of each file that differs. The marker is the last."""
-    for_console = [(_SCRIPT_PATH, _SHOW_FINGERPRINT, 0o755), (_UNIT_PATH, _UNIT, 0o644)]
-    wanted = [*(for_console if place == ON_VOLUME else []), (PINNED_MARKER, f"{place}\n", 0o644)]
+def _list_missing_files(place: str) -> list[tuple[Path, bytes]]:
+    """Return the path and content of each file that differs. The marker is the last."""
+    for_console = {_SCRIPT_PATH: _SHOW_FINGERPRINT, _UNIT_PATH: _UNIT} if place == ON_VOLUME else {}
     return [
-        (Path(path), text.encode(), mode)
-        for path, text, mode in wanted
+        (Path(path), text.encode())
+        for path, text in {**for_console, PINNED_MARKER: f"{place}\n"}.items()
         if not (Path(path).is_file() and Path(path).read_bytes() == text.encode())
     ]
 
@@ -185,8 +184,8 @@ def store_identity(place: str, fingerprint: str, mount: str) -> None:
     """
     if _lacks_identity(place, fingerprint, mount):
         write_for_root(Path(mount, _FILE_ON_VOLUME), locate_in_memory(fingerprint).read_bytes())
-    for path, content, mode in _list_missing_files(place):
-        write_with_folders(path, content, mode)
+    for path, content in _list_missing_files(place):
+        write_with_folders(path, content, 0o644)
     os.umask(0o022)
     for link in _list_missing_links(place):
         Path(link).parent.mkdir(parents=True, exist_ok=True)

@@ -35,11 +35,11 @@ def provision_volumes(volumes: VolumesHost, hosts: Mapping[str, VolumesHost]) ->
     if host_enrollment.can_be_pinned(host) and is_new_host_of_known_volumes(hosts):
         host_enrollment.refuse_unpinned_replacement(inventory.get_host(host.name))
     ensure_volumes_mounted(name="Volumes: encrypt, open and mount", volumes=volumes)
-    pin_host(volumes)
     ensure_volumes_fill_disks(name="Volumes: grow", volumes=volumes)
     ensure_files_and_folders(
         name="Volumes: install the start guard", wanted=files.render_mount_check_files(volumes)
     )
+    pin_host(volumes)
 
 
 def unlock_volumes(volumes: VolumesHost) -> None:
