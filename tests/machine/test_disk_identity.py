@@ -24,7 +24,6 @@ from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 
 __all__ = ["inventory", "operator"]
-pytestmark = pytest.mark.skipif(bool(is_root_encrypted()), reason="the key would be on that disk")
 LOCKED = "kafka1: it says that it is locked"
 _BEGIN = """
 from pyinfra import host
@@ -65,6 +64,8 @@ def open_volume(machine):
 
 @pytest.fixture(autouse=True)
 def _volumes(operator):
+    if is_root_encrypted():
+        pytest.skip("the key would be on this machine's encrypted root disk")
     operator.inventory.everywhere(
         custody_recipients=[str(Identity.generate().to_public())],
         volumes_unencrypted=False,

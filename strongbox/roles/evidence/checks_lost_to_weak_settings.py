@@ -21,6 +21,7 @@ SWITCHED_OFF: Mapping[str, tuple[str, ...]] = {
     "volumes_unencrypted": (
         "volumes.encrypted", "volumes.declared", "volumes.keys", "volumes.tried",
     ),
+    "volumes_unlock_on_ssh_key": (),  # no check covers it: see the known gap stolen-root-disk
     "volumes_unlock_sealed_by": ("volumes.keys",),
     "zookeeper_quorum_reverse_dns": ("wire.name", "service.faults"),
     # These concern availability, which no check covers.
