@@ -142,6 +142,7 @@ def ask_for_fingerprints(hosts: Iterable[Any]) -> list[Any]:
             continue
         if pin.has_given_fingerprint:
             logger.warning(f"{host.name} does not have the key of that fingerprint")
+        get_run_options().before_fingerprint(host.name)
         with once_per_run("fingerprint prompt", RLock):  # single roles admit hosts in parallel
             fingerprint = console_fingerprints.ask_for_fingerprint(host.name)
         if not fingerprint:

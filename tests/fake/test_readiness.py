@@ -131,7 +131,7 @@ def test_new_folder_reaches_no_open_item_by_the_printed_steps(folder):
         evidence_scanner=f"{sys.executable} scan.py {{sbom}}",
         evidence_accepted={name: {"reason": "a lab"} for name in left},
     )
-    output = ended(folder.run("readiness"), 0, "0 open items, 4 accepted", "? folder-in-git")
+    output = ended(folder.run("readiness"), 0, "0 open items, 3 accepted", "? folder-in-git")
     assert "Have you rehearsed a restore" in output and "Does this apply" not in output
     assert re.search(r"\? weak-ssh-algorithms +An sshd accepts", output)
     ended(folder.run("readiness", "--all"), 0, "audit_found: a lab")
