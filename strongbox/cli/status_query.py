@@ -67,6 +67,7 @@ from strongbox.roles.tls.revocation_plan import (
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
 from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM
 from strongbox.roles.volumes.facts import make_volumes_probe
+from strongbox.roles.volumes.names import MAIN
 from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections
 from strongbox.runtime.ssh.login_failures import advise_on_login_failure
 from strongbox.services.host.disk_failures import read_disk_failures
@@ -385,6 +386,8 @@ def _add_failed_proof(state: HostStatus, hosts: HostConnections) -> HostStatus:
     pin = get_pin(hosts.state.inventory.get_host(state.name))
     if not (pin and pin.refusal):
         return state
+    if pin.claims_locked:
+        return replace(state, unknown="", locked_volumes=[MAIN])
     fix = "\n".join(pin.refusal.advice)
     return replace(state, unknown=pin.refusal.reasons[state.name], identity_fix=fix)
 

@@ -17,6 +17,7 @@ RENAMED_SETTINGS = {
 }
 #: Switches whose safe behaviour is now the only one, with that behaviour.
 REMOVED_SWITCHES = {
+    "common_host_identity": "`site` pins every host with encrypted volumes",
     "common_refuse_tracked_secrets": "secrets that Git tracks are always refused",
     "common_refuse_unknown_bastions": "a bastion's unknown host key is always refused",
     "connectors_complete": "undeclared connectors are always removed, once that is approved",

@@ -9,6 +9,7 @@ from typing import Any
 from pyinfra import host, state
 
 from strongbox.compliance.check_types import Check, CheckResult, RoleCheck
+from strongbox.engine.host_identity import allow_unlock_on_ssh_key
 from strongbox.engine.operations import (
     ensure_files_and_folders,
     ensure_packages_and_accounts,
@@ -185,6 +186,7 @@ def _list_next_steps(volumes: VolumesHost, unit: str | None, is_new: bool) -> It
 @entry_point("Unlock volumes")
 def unlock_volumes(layout: Layout | None = None) -> None:
     """Open and mount existing volumes, as after a reboot. No service is started."""
+    allow_unlock_on_ssh_key([host])
     cluster, hosts = _begin(layout, wraps_keys=False, is_essential=True)
     require_age_identity(hosts[host.name], cluster.nodes[host.name].custody)
     steps = ["no service is started: start those that use the volumes"]

@@ -193,7 +193,7 @@ def revoke_target(
     unused_pin = _find_unused_pin(hosts, target.name) if target.is_removed_host else None
     if unused_pin:
         warnings.append(
-            f"{target.name}'s TPM is still enrolled, so a run would trust that machine if it were "
+            f"{target.name} is still pinned, so a run would trust that machine if it were "
             f"listed again: delete {unused_pin}"
         )
     was_used = any(use.subject in target.subjects for use in uses)

@@ -22,6 +22,7 @@ from strongbox.compliance._acceptance import find_acceptance_problem
 from strongbox.compliance.check_types import AUDIT_RESET_PREFIX, Check
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.gap_types import GapKind, Risk, RiskGroup, Severity
+from strongbox.engine.host.identity_files import IN_TPM, ON_ROOT_DISK, ON_VOLUME
 from strongbox.engine.templates import CachingEnvironment
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.links import refuse_links
@@ -72,6 +73,11 @@ _OUTCOME_LABELS = {
     CheckOutcome.OFF: "switched off",
 }
 _ROOT_LABELS: Mapping[object, str] = {True: "encrypted", False: "not encrypted"}
+_IDENTITY_LABELS = {
+    IN_TPM: "TPM",
+    ON_VOLUME: "encrypted volume",
+    ON_ROOT_DISK: "encrypted root disk",
+}
 _FAILED_PROOFS = {"not proved": "did not prove its identity", "TPM fault": "reports a TPM fault"}
 
 _GAP_KIND_LABELS = {
@@ -94,8 +100,8 @@ def _describe_root_file_system(inspection: HostInspection) -> str:
 
 
 def _describe_identity(inspection: HostInspection) -> str:
-    if inspection.has_proved_identity:
-        return "TPM"
+    if inspection.identity_place:
+        return _IDENTITY_LABELS[inspection.identity_place]
     if inspection.has_failed_proof:
         return "TPM fault" if inspection.claims_tpm_fault else "not proved"
     return "SSH key only" if inspection.host else "unknown"

@@ -54,11 +54,10 @@ _GAPS = (
         statement="Whoever copies a host's unencrypted root disk and takes its address can pose "
         "as the host. A deploy then sends them its disk keys, a certificate, which for a broker "
         "is a super user's, and the salted passwords.",
-        fix='Enroll each host\'s TPM: set `common_host_identity = "tpm2"`, and run `strongbox '
-        "run site --common-identity-confirm HOST1,HOST2` with all of them. Without a TPM, "
-        "encrypt the root disk. After a theft, replace the SSH host key.",
+        fix="Run `strongbox run site`, which pins each host that has encrypted volumes, and do not "
+        "set `volumes_unlock_on_ssh_key`.",
         page="host-identity.md",
-        settings=("common_host_identity",),
+        settings=("volumes_unlock_on_ssh_key",),
     ),
     KnownGap(
         "modified-root-disk",
@@ -75,7 +74,7 @@ _GAPS = (
         "copied-virtual-tpm",
         Severity.MEDIUM,
         GapKind.INHERENT,
-        when.unknown("An enrolled TPM is virtual", when.ENROLLED_TPM),
+        when.unknown("A host's TPM is virtual", when.ENROLLED_TPM),
         title="A copy of a virtual machine can impersonate it",
         statement="A clone, backup or snapshot that includes a virtual TPM can pose as the host.",
         fix="Give each VM a new TPM, and protect such copies like the disk keys.",
