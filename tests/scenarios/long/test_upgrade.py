@@ -8,6 +8,7 @@ import shlex
 
 import pytest
 
+from strongbox.engine.removed_settings import REMOVED_SWITCHES
 from tests.scenarios.long.release_support import commit_offsets, release
 from tests.scenarios.zookeeper_support import (
     observe_clients,
@@ -17,10 +18,9 @@ from tests.scenarios.zookeeper_support import (
 )
 from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.execution.thorough import takes_long
-from tests.support.releases.upgrade_steps import REMOVED_SWITCHES
 
 __all__ = ["release"]
-pytestmark = takes_long
+pytestmark = [takes_long, pytest.mark.own_kernel]
 _RELEASE = "32796587"
 #: What each job of that release's ci/run gives to strongbox.
 _PIPELINE = {
@@ -36,7 +36,7 @@ _PIPELINE = {
 @pytest.fixture(autouse=True)
 def without_tokens(cluster):
     """Nothing here is destructive, and nobody could give a timer a token."""
-    with cluster.approving_nothing():
+    with cluster.approving_nothing(), cluster.vouching_for_no_host():
         yield
 
 
@@ -56,12 +56,16 @@ def _run_jobs(cluster, *jobs):
             yield cluster.python("-m", "strongbox", *command.split())
 
 
+def _list_pins(cluster):
+    return [*cluster.lab.folder.glob("ca-trust/*/hosts/*")]
+
+
 def _describe(result):
     return f"{result.args}\n{result.stdout[-2000:]}\n{result.stderr[-3000:]}"
 
 
 def test_last_release_installs_the_cluster(cluster, release):
-    up_with_release(cluster, _RELEASE, "--controllers", "1", "--brokers", "1")
+    up_with_release(cluster, _RELEASE, "--driver", "uml", "--hosts", "1")
     release.install()
     release.strongbox("clients", "issue", "leaked", "--out", str(cluster.lab.clients))
     release.strongbox("revoke", "leaked")
@@ -79,8 +83,14 @@ def test_scheduled_jobs_work_or_name_their_step_in_the_unchanged_folder(cluster)
     assert cluster.pids() == before
 
 
-def test_upgrade_under_load(cluster):
+def test_host_without_a_pin_is_still_unlocked_after_the_folder_is_upgraded(cluster):
     upgrade_folder(cluster)
+    cluster.tool("reboot", "kafka1")
+    cluster.deploy("unlock")
+    assert not _list_pins(cluster)
+
+
+def test_upgrade_under_load(cluster):
     cluster.strongbox("run", "site", "--dry", "--diff")
     with cluster.loses_nothing():
         cluster.strongbox("run", "site", "-y")
@@ -88,6 +98,15 @@ def test_upgrade_under_load(cluster):
     cluster.assert_in_step()
     assert observe_clients(cluster) == cluster.state["clients"]
     assert "leaked" not in cluster.state["clients"]["authorized"]
+
+
+def test_upgrade_has_pinned_the_host(cluster):
+    (pin,) = _list_pins(cluster)
+    certificate = pin.read_text()
+    pin.unlink()
+    for deploy in ("rotate_certs", "unlock", "site"):
+        assert "lacks its pin" in cluster.refused(deploy)
+    pin.write_text(certificate)
 
 
 def test_pipeline_and_timer_keep_working(cluster):

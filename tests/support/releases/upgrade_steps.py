@@ -3,17 +3,7 @@
 import re
 import shutil
 
-from strongbox.engine.removed_settings import RENAMED_SETTINGS
-
-#: Switches whose stricter value is now the only behaviour.
-REMOVED_SWITCHES = (
-    "common_refuse_tracked_secrets",
-    "common_refuse_unknown_bastions",
-    "connectors_complete",
-    "kafka_config_complete",
-    "kafka_users_complete",
-    "metrics_name_per_host",
-)
+from strongbox.engine.removed_settings import REMOVED_SWITCHES, RENAMED_SETTINGS
 
 
 def edit_folder(folder):
@@ -24,6 +14,6 @@ def edit_folder(folder):
         text = file.read_text()
         for former, successor in RENAMED_SETTINGS.items():
             text = re.sub(rf"\b{former}\b", successor, text)
-        text = re.sub(rf"(?m)^({'|'.join(REMOVED_SWITCHES)}) = .*\n", "", text)
+        text = re.sub(rf"""(?m)^ *"?({"|".join(REMOVED_SWITCHES)})("?:| =) .*\n""", "", text)
         text = re.sub(r'(?m)^(access_complete = .*)"acls",? ?', r"\1", text)
         file.write_text(text)
