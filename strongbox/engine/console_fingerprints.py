@@ -16,6 +16,7 @@ import click
 from strongbox.engine.host.disk_identity import CONSOLE_DIGITS
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io._prompts import NOTHING_CHANGED, prompting
+from strongbox.operator_io.limited_read import read_file
 
 PATTERN = f"(?:[0-9a-fA-F]{{4}}-?){{{CONSOLE_DIGITS // 4}}}"
 
@@ -51,7 +52,7 @@ def _locate(pin_fingerprint: str) -> Path:
 
 def recall_fingerprint(pin_fingerprint: str) -> str:
     with suppress(OSError, ValueError, RuntimeError):
-        return parse_fingerprint(_locate(pin_fingerprint).read_text())
+        return parse_fingerprint(read_file(_locate(pin_fingerprint)).decode())
     return ""
 
 

@@ -52,6 +52,7 @@ def test_option_that_is_named_like_a_setting_belongs_to_a_command():
     }
     offered |= {*re.findall(r"--[a-z-]+", (PROJECT / "docs/commands.md").read_text())}
     assert "--skip-hosts" in named
+    offered.add("--skip-message-on-error")  # of Kafka's console consumer
     assert named - offered == set()
 
 

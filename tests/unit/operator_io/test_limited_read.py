@@ -17,8 +17,8 @@ UNLIMITED = """
     roles/metrics/files roles/metrics/monitoring_config roles/redaction/redactor_sources
     roles/tls/pki/ca_passphrase roles/volumes/boot/files
     roles/volumes/boot/open_at_boot roles/volumes/boot/unlock_key_server
-    roles/volumes/scripts/__init__ services/_broker_defaults services/kafka_config_validation
-    services/start_trial version
+    roles/volumes/locked_notice roles/volumes/scripts/__init__ services/_broker_defaults
+    services/kafka_config_validation services/start_trial version
 """.split()  # noqa: SIM905
 
 

@@ -37,11 +37,11 @@ Create the following on the KMIP server (the terms are CipherTrust Manager's):
 2. Users, each in no other group that may use keys:{users}
 3. For each user a KMIP client: a client profile with "Username Location in Certificate" CN, a
    registration token for one client, and the registered client. The certificate's CN is the user.
-4. Key {key}: AES, 256 bits, usage mask Encrypt and Decrypt (12), active, not exportable, and with
+4. A certificate for the KMIP interface that is valid for {servers}. The one that CipherTrust
+   Manager generates has another name. Replacing it interrupts the connections of all clients.
+5. Key {key}: AES, 256 bits, usage mask Encrypt and Decrypt (12), active, not exportable, and with
    these permissions only:
-{permissions}
-5. A certificate for the KMIP interface that is valid for {servers}. The one that CipherTrust
-   Manager generates has another name. Replacing it interrupts the connections of all clients."""
+{permissions}"""
 
 
 class KmipSettings(CustodyBackendSettings):

@@ -117,7 +117,7 @@ def test_unmitigated_cves_of_an_archive_are_reported(given, expected):
 @pytest.mark.parametrize(
     ("software", "version", "count"),
     [("kafka", "3.9.2", 2), ("kafka", "4.4.0", 0), ("zookeeper", "3.8.6", 0),
-     ("zookeeper", "3.8.5", 1), ("zookeeper", "3.9.4", 1), ("zookeeper", "3.8.4", 2),
+     ("zookeeper", "3.8.5", 2), ("zookeeper", "3.9.4", 2), ("zookeeper", "3.8.4", 3),
      ("zookeeper", "3.10.0", 0)],
 )  # fmt: skip
 def test_cves_count_as_unmitigated_without_the_strongbox_start_class(software, version, count):
