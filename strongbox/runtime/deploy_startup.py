@@ -81,7 +81,8 @@ def require_identity_to_unlock(cluster: Cluster, name: str) -> None:
     """Refuse an unlock that lacks its age identity, for a host that says it is locked."""
     if any(deploy.name == "unlock" for deploy in run_options.get_run_options().deploys):
         context = get_host_context(cluster, name)
-        load_key_holders(context.volumes, context.node.custody)
+        if context.volumes.luks_volumes:
+            load_key_holders(context.volumes, context.node.custody)
 
 
 def _has_broker_unit(name: str) -> bool:

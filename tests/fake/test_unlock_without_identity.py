@@ -14,6 +14,11 @@ from tests.support.hosts.call_replies import answer
 from tests.unit.volumes_support import CLOSED, DEVICE, HOST, KEYS, MOUNTED, TOKEN
 
 _ASKED = "volume 'main'"
+_BEFORE_FINGERPRINT = """\
+from strongbox.deploys import unlock
+from strongbox.engine.run_options import get_run_options
+get_run_options().before_fingerprint("@fake/{}")
+"""
 
 
 @pytest.fixture
@@ -61,12 +66,15 @@ def test_unusable_identity_is_found_before_the_plan(unlock, custody, reason):
 
 def test_missing_identity_is_found_before_a_fingerprint_is_asked(unlock, tmp_path):
     deploy = tmp_path / "ask.py"
-    deploy.write_text(
-        "from strongbox.deploys import unlock\n"
-        "from strongbox.engine.run_options import get_run_options\n"
-        "get_run_options().before_fingerprint('@fake/kafka1')"
-    )
+    deploy.write_text(_BEFORE_FINGERPRINT.format("kafka1"))
     ended(unlock(deploy=str(deploy), identity_file="{}/lost.age"), 1, "lost.age", "recovery key")
+
+
+def test_host_without_luks_needs_no_identity_for_its_fingerprint(unlock, tmp_path):
+    """A host whose EBS volume is not mounted says that it is locked too."""
+    deploy = tmp_path / "ask.py"
+    deploy.write_text(_BEFORE_FINGERPRINT.format("kafka2"))
+    ended(unlock(deploy=str(deploy)), 0)
 
 
 def test_identity_is_needed_only_for_a_locked_volume(unlock):
