@@ -10,16 +10,24 @@ import ssl
 import subprocess
 import sys
 from contextlib import suppress
+from pathlib import Path
 from threading import Thread
 
 import pytest
 from pyrage.x25519 import Identity
 
 from lab.consoles import read_fingerprint
-from strongbox.engine.host.identity_files import generate_identity
+from strongbox.engine.host.identity_files import ON_ROOT_DISK, generate_identity
 from strongbox.engine.host.root_encryption import is_root_encrypted
 from tests.fake.conftest import ended, inventory
-from tests.machine.identity_support import CONFIRM, DELIVER, REFUSED, operator, printed_option
+from tests.machine.identity_support import (
+    CONFIRM,
+    DELIVER,
+    REFUSED,
+    SUDO,
+    operator,
+    printed_option,
+)
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 
@@ -104,6 +112,31 @@ def test_first_run_pins_a_key_that_only_the_volume_has(operator):
     (operator.one.folder / "run/open").unlink()  # closed by hand, as before an erasure
     ended(operator.deploy(), 0)
     assert operator.one.take_secret()
+
+
+def _encrypt_root_disk(machine):
+    """Have the machine's /sys show its root file system on dm-crypt."""
+    mounts = [line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines()]
+    *_, number = (fields[2] for fields in mounts if fields[4] == "/")
+    (mapping := machine.folder / "block" / number / "dm").mkdir(parents=True)
+    (mapping / "uuid").write_text("CRYPT-LUKS2-0-root\n")
+    machine.install("sudo", SUDO.replace('exec "$@"', 'mount -B block /sys/dev/block; exec "$@"'))
+
+
+@takes_long
+def test_key_on_an_encrypted_root_disk_needs_no_console_and_has_no_substitute(operator):
+    _encrypt_root_disk(operator.one)
+    assert "kafka1 is now pinned, with a key on its encrypted root disk" in install(operator)
+    operator.one.boot()
+    ended(operator.deploy(code=UNLOCK), 0)
+    assert operator.one.take_secret() and not operator.one.read("console")
+
+    # Another machine has the SSH key, and says that its root disk is encrypted.
+    operator.inventory.all["volumes_unlock_on_ssh_key"] = True
+    key = operator.one.folder / "etc/strongbox/host-identity.pem"
+    key.write_bytes(generate_identity(ON_ROOT_DISK))
+    for code in (UNLOCK, SITE):
+        assert LOCKED not in operator.refuses(f"kafka1: {REFUSED}", code=code)
 
 
 def test_locked_host_needs_the_fingerprint_on_its_console_once(operator):
