@@ -15,7 +15,7 @@ import click
 
 from strongbox.engine.host.disk_identity import CONSOLE_DIGITS
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io._prompts import NOTHING_CHANGED, prompting
+from strongbox.operator_io._prompts import prompting
 from strongbox.operator_io.limited_read import read_file
 
 PATTERN = f"(?:[0-9a-fA-F]{{4}}-?){{{CONSOLE_DIGITS // 4}}}"
@@ -34,7 +34,7 @@ def ask_for_fingerprint(name: str) -> str:
         "over SSH.",
         err=True,
     )
-    with suppress(EOFError), prompting(NOTHING_CHANGED):
+    with prompting(), suppress(EOFError):
         while True:
             click.echo(f"Fingerprint of {name}, or Enter to stop: ", err=True, nl=False)
             answer = input().strip()

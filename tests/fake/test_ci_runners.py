@@ -69,7 +69,6 @@ def ci(tmp_path):
         service = CiService(None, tmp_path, url, environments)
         service.runner = {
             "PATH": f"{tmp_path}:{os.environ['PATH']}",
-            "STRONGBOX_INSTALLED": "1",
             "TMPDIR": str(tmp_path / "tmp"),
         }
         yield service

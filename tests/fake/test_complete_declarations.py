@@ -64,7 +64,7 @@ def test_plan_prints_the_entry_that_keeps_an_acl(inventory, pyinfra, option, cod
         inventory, changes=["- shop: Read topic orders"], removed_acls=[READ, group]
     )
     output = ended(pyinfra(inventory, "deploys/access.py", option), code)
-    may = [f"Read group {group.name}", "Read topic orders"]
+    may = [f'Read group "{group.name}"', "Read topic orders"]
     assert read_declaration(output, "access_acls") == {"shop": {"produces": ["bills"], "may": may}}
 
 

@@ -87,7 +87,7 @@ def test_the_first_job_installs_the_pinned_packages_and_validates(team):
     programs = team.ci.clone / ".venv/bin"
     assert (programs / "strongbox").exists()
     # The lab's network reaches no package index, so this becomes the runner's installation.
-    team.ci.runner = {"PATH": f"{programs}:/usr/sbin:/usr/bin:/bin", "STRONGBOX_INSTALLED": "1"}
+    team.ci.runner = {"PATH": f"{programs}:/usr/sbin:/usr/bin:/bin"}
 
 
 def test_github_jobs_build_a_cluster_with_luks_and_push_its_key_backups(team):

@@ -85,6 +85,8 @@ class CiService:
         self.lab, self.root, self.url, self.environments = lab, root, url, environments
         #: Variables of the runner itself.
         self.runner = {"PATH": os.environ["PATH"]}
+        #: The repository's variables. GitHub gives a job only those that the workflow names.
+        self.variables = {"STRONGBOX_INSTALLED": "1"}
         #: Where GitLab's runner puts the job's token, which only reads: insteadOf, helper or url.
         self.job_token_in = "insteadOf"
         self.clone, self._after_failure = None, []
@@ -144,7 +146,7 @@ class CiService:
     def _prepare_github(self, pipeline, name, branch, inputs):
         job = pipeline["jobs"][name]
         values = {"ref_name": branch, "commit": git(self.clone, "rev-parse", "HEAD")[:7]} | inputs
-        values |= self.environments.get(job.get("environment"), {})
+        values |= self.variables | self.environments.get(job.get("environment"), {})
         expand = partial(_EXPRESSION.sub, lambda found: values.get(found[1]) or found[2] or "")
         scripts = []
         for step in (step for step in job["steps"] if "run" in step):
@@ -165,6 +167,7 @@ class CiService:
             self._dotenv_by_job[name] = self.clone / dotenv
         for file in filter(None, map(self._dotenv_by_job.get, job.get("dependencies", ()))):
             variables |= dict(line.split("=", 1) for line in file.read_text().splitlines())
+        variables |= self.variables
         variables |= self.environments.get(job.get("environment", {}).get("name"), {}) | inputs
         main = [*job.get("before_script", []), *job["script"]]
         scripts = filter(None, (main, job.get("after_script")))
