@@ -23,7 +23,8 @@ class SharedSettings:
         """Do what `RoleSettings.load` does."""
         if issubclass(role, ServiceSettings):  # they may depend on the host's other settings
             return role.load(data, host)
-        values = [(key, id(value)) for key, value in data.items() if key.startswith(role.prefix)]
+        own = role.field_names_by_key()  # not all have the prefix, such as connect_plugins
+        values = [(key, id(data[key])) for key in data if key in own or key.startswith(role.prefix)]
         source = role, *values
         if source not in self._results:
             try:

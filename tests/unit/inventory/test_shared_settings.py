@@ -3,8 +3,11 @@
 import pytest
 
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.shared_settings import SharedSettings
 from strongbox.roles.access.settings import AccessSettings
+from strongbox.roles.connectors.settings import ConnectorsSettings
+from strongbox.services.java_service import ServiceSettings
 
 
 def test_settings_are_validated_again_only_for_a_host_with_other_values():
@@ -24,3 +27,16 @@ def test_each_host_is_named_in_the_problems_of_shared_settings():
         with pytest.raises(SettingsError) as caught:
             shared.load(AccessSettings, data, host)
         assert str(caught.value) == str(alone.value)
+
+
+def test_worker_keeps_the_plugins_that_a_broker_lacks():
+    shared, worker = SharedSettings(), {"connect_plugins": {"jdbc": {"archive": "dist/jdbc.zip"}}}
+    assert not shared.load(ConnectorsSettings, {}, "kafka1").plugins
+    assert [*shared.load(ConnectorsSettings, worker, "worker1").plugins] == ["jdbc"]
+
+
+@pytest.mark.parametrize("role", [it for it in ROLES if not issubclass(it, ServiceSettings)])
+def test_every_setting_of_a_role_tells_hosts_apart(role, monkeypatch):
+    monkeypatch.setattr(role, "load", lambda data: data)
+    shared, hosts = SharedSettings(), [{}, *({key: 1} for key in role.field_names_by_key())]
+    assert [shared.load(role, data, "kafka1") for data in hosts] == hosts
