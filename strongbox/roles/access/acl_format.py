@@ -110,6 +110,12 @@ def _parse_name(name: str, text: str) -> str:
     A group's name may have any character, so a mistake in the ACL *text* would become part of it.
     """
     if quoted := _QUOTED.fullmatch(name):
+        # A name that has both kinds of quotes cannot be written in any other way.
+        if {*quoted[2]} & {'"', "'"} == {quoted[1]}:
+            raise ValueError(
+                f"{text[:80]!r}: the name would be {quoted[2][:80]!r}: put only one name in quotes "
+                "and no address, or use the other kind of quotes around it if it is right"
+            )
         return quoted[2]
     if _MISPLACED_ADDRESS.search(name):
         raise ValueError(
@@ -130,7 +136,8 @@ def _format_name(name: str) -> str:
         or _MISPLACED_SYNTAX.search(name)
         or "from" in name.split(" ")
     )
-    return f'"{name}"' if needs_quotes else name
+    quote = "'" if '"' in name else '"'
+    return f"{quote}{name}{quote}" if needs_quotes else name
 
 
 def _normalize_network(text: str) -> str:

@@ -53,7 +53,19 @@ def test_name_may_have_blanks_and_numbers(name):
     assert parse(f"Read group {name} from 10.0.0.1").name == name
 
 
-@pytest.mark.parametrize("name", ["etl from 10.0.0.1", "a from b", "from", '"etl"', "etl # 1"])
+@pytest.mark.parametrize("quote", ['"', "'"])
+@pytest.mark.parametrize(
+    "rest",
+    ['"etl" from "10.0.0.1"', '"etl" "billing"', '"etl" and "billing"', '"etl"; Read group "b"'],
+)
+def test_several_quoted_texts_do_not_become_one_name(rest, quote):
+    with pytest.raises(ValueError, match=r"the name would be .* one name in quotes"):
+        parse(f"Read group {rest}".replace('"', quote))
+
+
+@pytest.mark.parametrize(
+    "name", ["etl from 10.0.0.1", "a from b", "from", '"etl"', "etl # 1", "'a' b", "'a' \"b\""]
+)
 @pytest.mark.parametrize(("pattern", "host"), [("LITERAL", "*"), ("PREFIXED", "10.0.0.0/8")])
 def test_ambiguous_name_is_printed_and_declared_in_quotes(name, pattern, host):
     acl = Acl("GROUP", name, pattern, "User:etl", host, "READ", True)
