@@ -9,6 +9,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access.plan import find_revocation_acls
 from strongbox.roles.messages.crypto_assets import is_entry_of_message_key
+from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.messages.settings import EncryptedTopic, MessagesSettings
 from strongbox.wiring.access import desired_access_state
 from strongbox.wiring.host_context import HostContext
@@ -44,10 +45,12 @@ def _list_holders(assets: Iterable[Asset]) -> tuple[str, ...]:
 def _describe_encrypted_topics(
     settings: MessagesSettings, assets: Sequence[Asset]
 ) -> Iterator[ProtectedData]:
-    """Yield one entry for all topics that have the same keys, writers and readers."""
+    """Yield one entry for all topics that have the same keys, writers, readers and plaintext."""
+    last_days = topics_allowing_plaintext(settings)
     names: dict[EncryptedTopic, list[str]] = {}
     for name, topic in settings.topics.items():
         alike = EncryptedTopic(keys=topic.keys, writers=topic.writers, readers=topic.readers)
+        alike = alike.model_copy(update={"clear_until": last_days.get(name, "")})
         names.setdefault(alike, []).extend([name, *topic.mirrors])
     for topic, alike_names in names.items():
         keys = [
@@ -55,14 +58,20 @@ def _describe_encrypted_topics(
             for asset in assets
             if any(is_entry_of_message_key(settings, key, asset) for key in topic.keys)
         ]
+        access = {
+            "readers": topic.readers,
+            "writers": topic.writers,
+            "key holders": _list_holders(keys),
+        }
+        if topic.clear_until:
+            access["also"] = (
+                f"for the plaintext that it accepts until {topic.clear_until}: super users, and "
+                "whoever can read the disks or the network traffic",
+            )
         yield ProtectedData(
             f"{'Topics' if alike_names[1:] else 'Topic'} {', '.join(alike_names)}",
             (*(key.name for key in keys),),
-            {
-                "readers": topic.readers,
-                "writers": topic.writers,
-                "key holders": _list_holders(keys),
-            },
+            access,
         )
 
 

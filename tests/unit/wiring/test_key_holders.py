@@ -58,6 +58,17 @@ def test_each_kind_of_data_has_its_keys_and_named_holders(site):
     assert verified.as_html("").count(f"wrapping key {ANNA}<div") == 1
 
 
+def test_topic_that_may_get_plaintext_is_not_listed_as_for_its_readers_alone(site):
+    topics = {
+        "orders": ORDERS,
+        "bills": ORDERS | {"clear_until": "9999-12-31"},
+        "cards": ORDERS | {"clear_until": "2020-01-01"},
+    }
+    access = list_access(verify(site, messages_topics=topics))
+    assert "also" not in access["Topics orders, cards"]
+    assert "whoever can read the disks" in access["Topic bills"]["also"][0]
+
+
 def test_plain_lists_and_unencrypted_disks_are_shown_as_such(site):
     access = list_access(verify(site, volumes_unencrypted=True, volumes_layout={}))
     (recipient,) = site.settings["messages_age_recipients"]["orders"]
