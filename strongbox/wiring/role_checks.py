@@ -141,8 +141,15 @@ def _for_messages(context: HostContext) -> messages.CheckInput | None:
         tmp=context.service_role_input.layout.tmp,
         declared_topics=context.cluster.access_settings.topics,
         connection=context.broker_admin_connection,
-        find_baseline=context.find_previous_check_evidence,
+        find_baseline=partial(_find_cluster_baseline, context),
     )
+
+
+def _find_cluster_baseline(context: HostContext, check: str) -> list[str]:
+    """Return a check's baseline, whichever broker ran it last."""
+    reports = Path(context.cluster.evidence_dir) / context.cluster.name
+    baselines = get_inheritance(reports, context.cluster.any_host.evidence.signing).state.baselines
+    return [line for lines in baselines.get(check, {}).values() for line in lines]
 
 
 def _for_access(context: HostContext) -> access.CheckInput | None:

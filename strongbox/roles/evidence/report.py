@@ -72,6 +72,8 @@ _OUTCOME_LABELS = {
     CheckOutcome.UNKNOWN: "unknown",
     CheckOutcome.OFF: "switched off",
 }
+# The checks that any one host runs for the cluster. Its baseline outdates those of the others.
+_CLUSTER_WIDE_BASELINES = frozenset({"messages.stored"})
 _ROOT_LABELS: Mapping[object, str] = {True: "encrypted", False: "not encrypted"}
 _IDENTITY_LABELS = {
     IN_TPM: "TPM",
@@ -307,6 +309,8 @@ class VerificationReport:
         baselines = {check: {**hosts} for check, hosts in self.inherited.baselines.items()}
         for answer in self.answers:
             if answer.baseline is not None:
+                if answer.check.id in _CLUSTER_WIDE_BASELINES:
+                    baselines[answer.check.id] = {}
                 baselines.setdefault(answer.check.id, {})[answer.host] = tuple(answer.baseline)
         return replace(self.inherited, baselines=baselines)
 

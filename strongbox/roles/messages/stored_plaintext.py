@@ -210,7 +210,8 @@ def _drop_guards(
     lines = []
     for line in baseline:
         topic, *words = line.split(" ")
-        is_open = any(_covers(name, topic) for name in accepting)
+        is_declared = settings.find_topic_settings(topic) is not None
+        is_open = not is_declared or any(_covers(name, topic) for name in accepting)
         if len(words) > 1 and (is_open or words[1] != _get_clear_until(settings, topic)):
             words[1] = "open"  # which is no declaration's clear_until
         lines.append(" ".join([topic, *words]))
@@ -225,5 +226,10 @@ def _parse_baseline(lines: Sequence[str]) -> dict[tuple[str, str, int], tuple[st
             topic, topic_id, clear_until, *partitions = line.split(" ")
             for word in partitions:
                 number, clean, guarded = map(int, word.split(":"))
-                found[topic, topic_id, number] = (clear_until, _Progress(clean, guarded))
+                key, state = (topic, topic_id, number), _Progress(clean, guarded)
+                if key in found:  # of reports that did not know of each other
+                    other_clear_until, other = found[key]
+                    has_gap = other_clear_until != clear_until or _NEVER in (guarded, other.guarded)
+                    state = _Progress(clean, _NEVER if has_gap else max(guarded, other.guarded))
+                found[key] = (clear_until, state)
     return found

@@ -1,10 +1,15 @@
 """Which records a verification reads, and when it may pass without reading all."""
 
+import json
+from dataclasses import replace
+
 import pytest
 
 from strongbox.compliance.check_types import bind_checks
+from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.roles.evidence.evaluate import evaluate_check
-from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome
+from strongbox.roles.evidence.stored_report_reader import CarriedState
 from strongbox.roles.messages import checks
 from strongbox.roles.messages.host.plaintext_search import (
     OffsetRange,
@@ -16,6 +21,7 @@ from strongbox.roles.messages.host.refusal_probe import BrokerRefusals
 from strongbox.roles.messages.refusal_evidence import evaluate_refusals
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
+from tests.unit.compliance.crypto_assets_support import report
 from tests.unit.roles.messages.settings_support import ORDERS, load
 
 HOLDS, FINDING, UNKNOWN = CheckOutcome.HOLDS, CheckOutcome.FINDING, CheckOutcome.UNKNOWN
@@ -84,6 +90,36 @@ def test_plaintext_is_reported_until_it_has_expired(verify):
 def test_records_from_a_gap_in_the_refusal_must_all_be_read(verify, gap):
     assert verify(10) is HOLDS
     verify(10, **gap)
+    assert verify(1000) is UNKNOWN
+
+
+@pytest.mark.parametrize("is_newer", [False, True])
+@pytest.mark.parametrize("gap", [{"broker": ACCEPTS}, {"clear_until": "9999-12-31"}], ids=str)
+def test_gap_counts_if_one_of_two_merged_reports_saw_it(verify, gap, is_newer):
+    verify(10)
+    without_gap = verify.baseline
+    verify(10, **gap)
+    lines = [*without_gap, *verify.baseline]
+    verify.baseline = lines if is_newer else lines[::-1]
+    assert verify(1000) is UNKNOWN
+
+
+def test_gap_counts_if_another_broker_saw_it(verify):
+    verify(10)
+    stale = CarriedState({"messages.stored": {"kafka1": tuple(verify.baseline)}})
+    verify(10, ACCEPTS)
+    check, lines = checks.check_stored_records.check, verify.baseline
+    answers = [CheckAnswer(check, "kafka2", HOLDS, ("none",), baseline=lines)]
+    verified = replace(report(AssetListing()), inherited=stale, answers=answers)
+    carried = json.loads(verified.as_json())["carried"]["baselines"]
+    assert carried["messages.stored"] == {"kafka2": [*lines]}
+
+
+def test_topic_that_was_undeclared_in_an_incomplete_verification_must_all_be_read(verify):
+    verify(10)
+    survey = TopicSurvey([REFUSES], [], "no leader")
+    result = evaluate_stored_records(load({"bills": ORDERS}), survey, verify.baseline, None)
+    verify.baseline = result.baseline
     assert verify(1000) is UNKNOWN
 
 
