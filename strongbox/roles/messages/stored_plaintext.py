@@ -187,7 +187,8 @@ def _describe_evidence(partitions: Sequence[OffsetRange], unread: int) -> str:
     if unread:
         text += (
             f"; {count_with_noun(unread, 'new record')} not read, as this verification and the "
-            "previous one found the brokers' refusal in force"
+            "previous one found the brokers' refusal in force. It is unknown whether a clear_until "
+            "was set and removed again in between"
         )
     return text
 

@@ -64,6 +64,7 @@ def verify():
 def test_history_is_read_once_over_several_verifications_however_busy_the_topic_is(verify):
     assert [verify(end) for end in (250, 10**6, 10**9)] == [UNKNOWN, UNKNOWN, HOLDS]
     assert "new records not read" in verify.evidence
+    assert "unknown whether a clear_until was set and removed" in verify.evidence
     assert (verify(10**9), verify.read) == (HOLDS, 0)
     assert (verify(10**9 + 5), verify.read) == (HOLDS, 10)
 
