@@ -276,6 +276,17 @@ _GAPS = (
         page="revocation.md#where-revoked-certificates-are-recorded",
     ),
     KnownGap(
+        "unverified-clear-until",
+        Severity.LOW,
+        GapKind.DEFECT,
+        when.ENCRYPTED_MESSAGES,
+        title="A verification can miss a period of allowed plaintext",
+        statement="If `clear_until` is set and removed again between two verifications, a busy "
+        "topic can hold plaintext that no report finds.",
+        fix="Verify before you remove `clear_until`, or run `strongbox messages keys`.",
+        page="verify.md#remove-old-plaintext",
+    ),
+    KnownGap(
         "zookeeper-keeps-connections",
         Severity.LOW,
         GapKind.DEFECT,
