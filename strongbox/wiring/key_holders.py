@@ -63,6 +63,8 @@ def _describe_encrypted_topics(
             "writers": topic.writers,
             "key holders": _list_holders(keys),
         }
+        if any(key.startswith("age:") for key in topic.keys):
+            access["for older records"] = ("whoever was a recipient when they were written",)
         if topic.clear_until:
             access["also"] = (
                 f"for the plaintext that it accepts until {topic.clear_until}: super users, and "

@@ -139,7 +139,7 @@ def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples
             line = (
                 f"topic {topic} has a recent message for other recipients than {heads[head]} has "
                 "in messages_age_recipients: give its writers new client bundles; an idle "
-                "partition is reported until it gets new messages"
+                "partition is reported until it has two new messages"
             )
             findings[line] = None
     return list(findings)

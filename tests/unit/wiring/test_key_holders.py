@@ -46,6 +46,7 @@ def test_each_kind_of_data_has_its_keys_and_named_holders(site):
     access = list_access(verified)
     assert access["Topics orders, bills"] == {
         "readers": ["billing"], "writers": ["payments"], "key holders": ["billing"],
+        "for older records": ["whoever was a recipient when they were written"],
     }  # fmt: skip
     assert access["Topic cards"]["readers"] == []
     assert access["Topics without message encryption"]["readers of one or more"] == ["audit"]

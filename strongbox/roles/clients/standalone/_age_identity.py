@@ -47,7 +47,7 @@ def check_age_identity(file: str, content: bytes, properties: str) -> str:
                 "the cluster's operator to list yours in messages_age_recipients",
             )
     keys = ", ".join(f"age:{key}" for key in recipients_by_key)
-    return f"the age identity is a current recipient of {keys}"
+    return f"the age identity is among this bundle's recipients of {keys}"
 
 
 def _parse_identities(file: str, content: bytes) -> list[bytes]:

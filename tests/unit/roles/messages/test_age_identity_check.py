@@ -34,7 +34,7 @@ def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkey
         assert not re.search(r"AGE-SECRET-KEY-1\w", output)
         return re.search(r"(?m)^.*messages.properties.*$", output)[0]
 
-    right, opens = identity.read_text(), "the age identity is a current recipient of age:orders"
+    right, opens = identity.read_text(), "is among this bundle's recipients of age:orders"
     assert result().startswith("ok") and result().endswith(opens)
     age.create_identity(site.folder / "other.age")
     other = (site.folder / "other.age").read_text()
