@@ -21,8 +21,11 @@ _MIN_DAYS, _MAX_DAYS = 2, 31
 
 
 def note_renewal_attempt() -> None:
-    """Record this run on the current host. It is no change of the host, and stops no renewal."""
-    if not get_run_options().dry:
+    """Record a run with ``-y`` on the current host. Any other may still be declined.
+
+    It is no change of the host, and stops no renewal.
+    """
+    if get_run_options().yes and not get_run_options().dry:
         with suppress(HostCallError):
             host_call(record_renewal_attempt).run_on(host)
 

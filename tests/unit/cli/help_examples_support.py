@@ -162,6 +162,10 @@ class Shell:
         if _OVER_SSH.match(command):
             self._run_until_ssh(command)
             return
+        if command.startswith("strongbox schedule"):  # it must install nothing on this machine
+            self.patch.setattr("strongbox.cli.schedule._SYSTEMD", self.root / "no systemd")
+            assert "does not run systemd" in run(command.removeprefix("strongbox ")).output
+            return
         result = run(command.removeprefix("strongbox "))
         if _OVER_KAFKA.match(command):
             assert isinstance(result.exception, ReachedKafkaError), f"{line}\n{result.output}"
