@@ -57,7 +57,7 @@ def _list_acls(client):
         f"{acl.principal} {acl.permission_type.name} {acl.operation.name} {acl.restype.name} "
         f"{acl.resource_pattern_type.name} {acl.name} from {acl.host}"
         for acl in client.describe_acls(every, request_timeout=WAIT_S).result()
-        if not acl.principal.startswith("EncryptedTopic:")  # an upgrade adds these rules
+        if not acl.principal.startswith(("EncryptedTopic:", "Revoked:"))  # an upgrade adds these
     )
 
 
