@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import uuid
+from concurrent.futures import wait
 from dataclasses import replace
 
 import pytest
@@ -152,8 +153,9 @@ def test_plaintext_from_before_the_declaration_is_found_in_each_codec_until_it_i
         assert "partition 0 from offset 301" in text and "4111" not in text
         assert {word.split(":")[1] for word in topic.baseline[0].split()[3:]} == {"301"}
     offsets = [TopicPartition(topic.name, number, 302) for number in range(len(CODECS))]
-    for deletion in topic.admin.delete_records(offsets).values():
-        deletion.result(HANGS_S)
+    # The reply waits for the followers, and may time out. The check reads from the leaders.
+    wait(topic.admin.delete_records(offsets, operation_timeout=1).values(), HANGS_S)
+    until(lambda: {it.start for it in topic.list_partitions()} == {302}, "the deletion")
     assert topic.verify()[1] == (
         CheckOutcome.HOLDS,
         f"no plaintext in 5 partitions of {topic.name}",
