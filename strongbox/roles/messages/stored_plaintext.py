@@ -221,7 +221,7 @@ def _drop_guards(
 
 def _parse_baseline(lines: Sequence[str]) -> dict[tuple[str, str, int], tuple[str, _Progress]]:
     """Return the ``clear_until`` and the progress by topic name, topic ID and partition."""
-    found = {}
+    found: dict[tuple[str, str, int], tuple[str, _Progress]] = {}
     for line in lines:
         with suppress(ValueError):  # its topic is then read again
             topic, topic_id, clear_until, *partitions = line.split(" ")
