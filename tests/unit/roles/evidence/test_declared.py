@@ -65,6 +65,7 @@ def test_every_security_weakening_setting_is_marked_as_such():
         "kafka_reviewed_classes",
         "volumes_extra_keyslots",
         "volumes_unencrypted",
+        "volumes_unlock_on_ssh_key",
         "volumes_unlock_sealed_by",
         "zookeeper_quorum_reverse_dns",
     }
