@@ -191,7 +191,8 @@ def test_keys_command_finds_plaintext_with_only_a_readers_acls(
     assert site.run(*keys, "readable*").exit_code == 1
     output = capfd.readouterr()
     assert output.out.startswith("readable:\n  clear: 1 record, ")
-    assert output.err.startswith("strongbox: topic readable has 1 unencrypted record: ")
+    # Clients of earlier tests may log there too.
+    assert "strongbox: topic readable has 1 unencrypted record: " in output.err
     assert site.run(*keys, "*").exit_code == 1
     assert "may not see all topics of *: name each topic" in capfd.readouterr().err
 
