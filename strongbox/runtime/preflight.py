@@ -217,14 +217,20 @@ def _leave_out_unreachable_hosts(state: Any, reporter: RunReporter | None) -> No
         raise PreflightError(str(host_enrollment.merge_refusals([*locked.values()])))
     state.strongbox_cluster, state.limit_hosts = cluster, selected
     state.strongbox_options = replace(options, absent=absent)
+    _report_hosts_left_out([*locked], [host.name for host in down], reporter)
+    fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
+    fail_at_end(format_catch_up_step(cluster, options.deploys, is_essential=True))
+
+
+def _report_hosts_left_out(
+    locked: Sequence[str], down: Sequence[str], reporter: RunReporter | None
+) -> None:
     for name in sorted(locked):
         fail_at_end(f"{name} says that it is locked, and was left out")
-    for name in sorted(host.name for host in down):
+    for name in sorted(down):
         error_lines = reporter.causes.get(name, ()) if reporter else ()
         cause = "".join(f" ({line})" for line in error_lines)
         fail_at_end(f"{name} cannot be reached{cause}, and was left out")
-    fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
-    fail_at_end(format_catch_up_step(cluster, options.deploys, is_essential=True))
 
 
 def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) -> None:

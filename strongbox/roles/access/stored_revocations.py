@@ -2,7 +2,7 @@
 
 Each line of the hosts' lists becomes the principal of a DENY ACL, which matches no client.
 StoredRevocations.java enforces them. A CRL is large and soon outdated, so it is stored only while a
-broker is away, as several lines that each have a part of its serials.
+broker is skipped, as several lines that each have a part of its serials.
 """
 
 from __future__ import annotations

@@ -72,6 +72,24 @@ def evaluate_stored_records(
         problem = f"the partitions could not be listed: {survey.problem}; run strongbox status"
         return CheckResult((), "", [problem], off, _drop_guards(baseline, settings, accepting))
     results = _search_partitions({it: progress[it] for it in searched}, search)
+    unread = _record_progress(progress, results, is_tested=is_tested)
+    open_results = {it: results[it] for it in results if progress[it].clean < it.end}
+    return CheckResult(
+        _describe_plaintext(open_results),
+        _describe_evidence(searched, unread),
+        _describe_unread(open_results),
+        off,
+        _format_baseline(settings, progress),
+    )
+
+
+def _record_progress(
+    progress: dict[OffsetRange, _Progress],
+    results: dict[OffsetRange, SearchResult],
+    *,
+    is_tested: bool,
+) -> int:
+    """Update *progress* with a search's results, and return how many new records stay unread."""
     # A refusal that has let plaintext pass vouches for no partition of that topic.
     breached = {
         partition.topic
@@ -88,14 +106,7 @@ def evaluate_stored_records(
             progress[partition] = replace(state, clean=partition.end)
         else:
             progress[partition] = replace(state, clean=result.reached)
-    open_results = {it: results[it] for it in results if progress[it].clean < it.end}
-    return CheckResult(
-        _describe_plaintext(open_results),
-        _describe_evidence(searched, unread),
-        _describe_unread(open_results),
-        off,
-        _format_baseline(settings, progress),
-    )
+    return unread
 
 
 def _get_clear_until(settings: MessagesSettings, topic: str) -> str:
