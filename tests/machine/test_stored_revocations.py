@@ -279,7 +279,7 @@ def test_stored_entry_is_no_undeclared_acl_and_goes_only_after_the_lists(cluster
         admin.AclOperation.ANY, admin.AclPermissionType.ANY,
     )  # fmt: skip
     assert len(client.describe_acls(everything, request_timeout=WAIT_S).result()) >= 2
-    with pytest.raises(Exception, match="is revoked, so this request deleted no ACL"):
+    with pytest.raises(Exception, match="a certificate is revoked, so this request deleted no ACL"):
         client.delete_acls([everything], request_timeout=WAIT_S)[everything].result()
     with pytest.raises(CallError, match="is revoked"):  # as an earlier release would try
         cluster.apply(lifted=acls)

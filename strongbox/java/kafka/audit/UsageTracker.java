@@ -242,11 +242,7 @@ final class UsageTracker {
                 enforcesAcls ? Revocations.findProtected(authorizer, context, filters) : List.of();
         if (!kept.isEmpty()) {
             audit.logAclChanges(context, kept, false);
-            var refusal =
-                    new PolicyViolationException(
-                            kept.get(0).entry().principal()
-                                    + " is revoked, so this request deleted no ACL: leave out its"
-                                    + " DENY ACLs, or run `strongbox revoke --lift NAME`");
+            var refusal = new PolicyViolationException(Revocations.describeRefusal(kept.get(0)));
             return Collections.nCopies(
                     filters.size(),
                     CompletableFuture.completedFuture(new AclDeleteResult(refusal)));

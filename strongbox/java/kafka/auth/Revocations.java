@@ -66,6 +66,18 @@ final class Revocations {
                 .toList();
     }
 
+    /** Says why an ACL stays. A stored list is not quoted, as clients cut a long message. */
+    static String describeRefusal(AclBinding kept) {
+        String principal = kept.entry().principal();
+        if (REVOCABLE.matcher(principal).matches()) {
+            return principal
+                    + " is revoked, so this request deleted no ACL: leave out its DENY ACLs, or"
+                    + " run `strongbox revoke --lift NAME`";
+        }
+        return "a certificate is revoked, so this request deleted no ACL: leave out the ACLs whose"
+                + " principal begins with Revoked:";
+    }
+
     private static boolean isListed(AclBinding acl) {
         return RevokedCertificates.current().isListed(StoredRevocations.toLine(acl));
     }
