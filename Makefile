@@ -80,7 +80,7 @@ $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | pyt
 	  { $(UV) --require-hashes -r requirements.lock && $(UV) --no-deps $(OURS); } || \
 	  { echo '--> the same with pip, which takes a minute'; \
 	    $(PIP) --require-hashes -r requirements.lock && $(PIP) --no-deps $(OURS); }
-	@$(BIN)/python -m compileall -q -x /project/ strongbox  # pyinfra writes no bytecode
+	@$(BIN)/python -m compileall -q -x /workflows/new/ strongbox  # pyinfra writes no bytecode
 	@touch $@
 
 tools: $(STAMP)
@@ -212,7 +212,7 @@ lock:
 	  --no-annotate --python-version 3.11 $(if $(UPGRADE),--upgrade) -o requirements.lock
 	@echo setuptools | $(BIN)/uv pip compile --quiet pyproject.toml - -c requirements.lock --universal \
 	  --extra pkcs11 --generate-hashes --no-header --no-annotate --python-version 3.11 \
-	  -o strongbox/project/templates/requirements.lock
+	  -o strongbox/workflows/new/templates/requirements.lock
 
 vagrant-prerequisites: $(STAMP)
 	@python3 lab/prerequisites.py vagrant

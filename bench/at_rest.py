@@ -22,8 +22,8 @@ from pathlib import Path
 
 from bench.figures import options
 from bench.own_lab import MAKE_TOPIC, OwnLab, measure_in_turns, messages_per_second, produce
-from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.settings import CustodySettings
+from strongbox.custody.protocol import KeyContext
+from strongbox.custody.settings import CustodySettings
 from strongbox.roles.volumes import token
 
 LAB, HOST = OwnLab("atrest"), "kafka1"

@@ -16,9 +16,9 @@ from bench.hosts import list_installed_packages
 from lab.state import USER, Lab
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.inventory.cluster import Cluster
+from strongbox.pki import keystores
 from strongbox.roles.tls.keystore_planning import build_desired_stores
 from strongbox.roles.tls.operations import MODE as STORE_MODE
-from strongbox.roles.tls.pki import keystores
 from strongbox.roles.zookeeper.files import four_letter_command
 from strongbox.services.java_service import keystores_digest_command
 from strongbox.system.distros import DEBIAN

@@ -16,7 +16,7 @@ from bench.figures import options, table
 from bench.own_lab import MAKE_TOPIC, OwnLab, say
 from lab import network
 from lab.state import PROJECT
-from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
+from strongbox.pki.certificate_profiles import EXPORTER_NAME
 
 LAB = OwnLab("benchmet")
 FILE = "/srv/strongbox/kafka/metrics/kafka.prom"

@@ -26,9 +26,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from bench.handshake import CLASSICAL, CLIENT, broker
 from bench.own_lab import broker_us, measure_in_turns
 from strongbox.engine.host.path_probes import sha256_of_file
+from strongbox.pki.external_crls import convert_listener_crls
 from strongbox.protocol.polling import poll
 from strongbox.roles.tls.host.revocation_file import extend_host_revocations
-from strongbox.roles.tls.pki.external_crls import convert_listener_crls
 
 _LISTENERS = {"Kafka's": "STOCK", "strongbox's, with the CRL": "COMPANY"}
 

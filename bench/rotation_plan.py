@@ -11,15 +11,15 @@ import tracemalloc
 from pathlib import Path
 
 from bench.figures import options
+from strongbox.pki import ca_lifecycle, certificate_profiles, private_keys
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CertificateAuthority, ClusterCas
+from strongbox.pki.private_keys import KeyType
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
-from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.plan import decide_keystore_action
+from strongbox.roles.tls.rotation.ca_plan import simulate_ca_rotation
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
-from strongbox.roles.tls.rotation.plan import simulate_ca_rotation
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 
 CLUSTER, YEAR = "payments", datetime.timedelta(days=365)

@@ -37,9 +37,9 @@ from lab.state import (
 )
 from lab.summary import summarize
 from strongbox.compliance.crypto_assets import KeyKind
+from strongbox.custody import age_identity
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody import age_identity
-from strongbox.roles.tls.pki import issued_client_certs, keystores
+from strongbox.pki import issued_client_certs, keystores
 
 _BEGAN = time.monotonic()
 _STRONGBOX = (sys.executable, "-m", "strongbox")

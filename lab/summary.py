@@ -7,7 +7,7 @@ from typing import Any
 
 from lab.state import READER, WRITER, Lab
 from strongbox.operator_io.text import count_with_noun
-from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.workflows.verify.model import CheckOutcome
 
 
 def summarize(lab: Lab, report: Mapping[str, Any], messages: int, stored_bytes: int) -> list[str]:

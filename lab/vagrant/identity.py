@@ -5,8 +5,8 @@ from __future__ import annotations
 import secrets
 
 from lab.state import Lab
+from strongbox.custody import age_identity
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody import age_identity
 
 
 def create(lab: Lab) -> None:

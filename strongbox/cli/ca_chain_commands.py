@@ -22,21 +22,21 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.limited_read import MIB, read_file
 from strongbox.operator_io.text import escape_unprintable
-from strongbox.roles.tls import ca_chain
-from strongbox.roles.tls.crypto_assets import describe_ca_key_location, describe_ca_key_protection
-from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by, summarize_chain
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import external_ca, keystores, private_keys, trust_anchor
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, RotationStage
-from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
-from strongbox.roles.tls.pki.malformed_certificates import describe_malformed_certificate
-from strongbox.roles.tls.pki.name_constraints import (
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import external_ca, keystores, private_keys, trust_anchor
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.cluster_cas import CertificateAuthority, RotationStage
+from strongbox.pki.external_ca import Chain, ExternalCaError
+from strongbox.pki.malformed_certificates import describe_malformed_certificate
+from strongbox.pki.name_constraints import (
     add_subject_constraints,
     format_name,
     propose_name_constraints,
 )
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.settings import TlsSettings
+from strongbox.roles.tls import ca_chain
+from strongbox.roles.tls.crypto_assets import describe_ca_key_location, describe_ca_key_protection
+from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by, summarize_chain
 from strongbox.roles.tls.store_specs import StoreSpec
 
 _REQUESTS_FOLDER = "ca-requests"

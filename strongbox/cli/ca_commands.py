@@ -19,9 +19,7 @@ from strongbox.cli.common import (
     print_json,
 )
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.tls import trusted_issuers
-from strongbox.roles.tls.keystore_diff import summarize_chain
-from strongbox.roles.tls.pki import (
+from strongbox.pki import (
     ca_lifecycle,
     ca_passphrase,
     cluster_cas,
@@ -29,11 +27,13 @@ from strongbox.roles.tls.pki import (
     trust_anchor,
     trusted_csrs,
 )
-from strongbox.roles.tls.pki.ca_directory import CaDirectory, UnconvertedDirectoryError
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.roles.tls.settings import TlsSettings
-from strongbox.wiring._readiness._cluster_origin import has_history, record_origin
+from strongbox.pki.ca_directory import CaDirectory, UnconvertedDirectoryError
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.settings import TlsSettings
+from strongbox.pki.trusted_records import TrustedRecords
+from strongbox.roles.tls import trusted_issuers
+from strongbox.roles.tls.keystore_diff import summarize_chain
+from strongbox.wiring.cluster_origin import has_history, record_origin
 
 
 @click.group()

@@ -6,7 +6,7 @@ import click
 
 from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
-from strongbox.roles.tls.key_services.settings import get_key_service_client
+from strongbox.pki.key_services.settings import get_key_service_client
 
 
 @click.command(name="policy")

@@ -15,18 +15,13 @@ from strongbox.cli.common import ask_to_confirm, inventory_option, load_cluster_
 from strongbox.inventory.cluster import Cluster
 from strongbox.migrations import client_records, revocations
 from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
+from strongbox.pki import anchor_conversions, ca_key_proof, issued_client_certs, trust_anchor
+from strongbox.pki.ca_directory import CaDirectory, reject_inconsistent_ca_stages
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.trust_anchor import TrustAnchor
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls import trusted_issuers
 from strongbox.roles.tls.crypto_assets import find_record_problem
-from strongbox.roles.tls.pki import (
-    anchor_conversions,
-    ca_key_proof,
-    issued_client_certs,
-    trust_anchor,
-)
-from strongbox.roles.tls.pki.ca_directory import CaDirectory, reject_inconsistent_ca_stages
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 
 
 @click.command(name="sign")

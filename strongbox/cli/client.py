@@ -16,6 +16,21 @@ from strongbox.cli.messages import list_signing_key_setup_steps
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.shell_syntax import _find_unexpanded_home
+from strongbox.pki import issued_client_certs
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.client_csr import load_client_public_key
+from strongbox.pki.client_keys import ClientKeys, hash_public_key
+from strongbox.pki.cluster_cas import CaKeyring
+from strongbox.pki.issued_client_certs import (
+    ClientIdentity,
+    DeliveryState,
+    IssuedRecordError,
+)
+from strongbox.pki.keystores import certificate_fingerprint
+from strongbox.pki.private_keys import PublicKey
+from strongbox.pki.settings import ClientDelivery
+from strongbox.pki.trust_anchor import locate_anchor
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
 from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer, ScramLogin
@@ -23,21 +38,6 @@ from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from strongbox.roles.clients.standalone.own_key import CERTIFICATE
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS, read_scram_password
 from strongbox.roles.tls.keystore_diff import summarize_certificate
-from strongbox.roles.tls.pki import issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.client_csr import load_client_public_key
-from strongbox.roles.tls.pki.client_keys import ClientKeys, hash_public_key
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring
-from strongbox.roles.tls.pki.issued_client_certs import (
-    ClientIdentity,
-    DeliveryState,
-    IssuedRecordError,
-)
-from strongbox.roles.tls.pki.keystores import certificate_fingerprint
-from strongbox.roles.tls.pki.private_keys import PublicKey
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.roles.tls.settings import ClientDelivery
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 from strongbox.wiring.host_context import listener_addresses
 from strongbox.wiring.message_encryption_config import ApplicationEncryption

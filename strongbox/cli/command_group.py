@@ -17,7 +17,7 @@ import click
 
 from strongbox.operator_io.interrupts import unwind_on_interrupt
 from strongbox.operator_io.suggested_commands import rewrite_commands
-from strongbox.operator_io.text import escape_controls
+from strongbox.operator_io.text import format_error_lines
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -44,8 +44,7 @@ class CliError(click.ClickException):
         super().__init__(rewrite_commands(message))
 
     def show(self, file: object = None) -> None:
-        for line in self.message.splitlines():
-            click.echo(f"strongbox: {escape_controls(line)}", err=True)
+        click.echo(format_error_lines(self.message), err=True)
 
 
 @contextmanager
@@ -62,8 +61,8 @@ def _errors_exit_with_1() -> Iterator[None]:
     except (click.ClickException, click.exceptions.Exit, click.Abort):
         raise
     except Exception as error:
+        from strongbox.custody.protocol import CustodyError
         from strongbox.operator_io.errors import OperatorError
-        from strongbox.roles.custody.protocol import CustodyError
 
         if not isinstance(error, OperatorError | CustodyError):
             raise

@@ -19,10 +19,11 @@ from strongbox.cli.command_group import (
     INVENTORY_KEY,
     CliError,
 )
+from strongbox.custody.protocol import CustodyError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
-from strongbox.operator_io import _prompts
+from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     INVENTORY_VARIABLE,
@@ -32,7 +33,6 @@ from strongbox.operator_io.suggested_commands import (
 )
 from strongbox.operator_io.text import abbreviate, escape_unprintable
 from strongbox.operator_io.uncommitted import remind_to_commit
-from strongbox.roles.custody.protocol import CustodyError
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
 # The command groups that need only keys and CAs, and so also serve users of single roles.
@@ -143,7 +143,7 @@ def ask_to_confirm(question: str) -> bool:
     :raises CliError: if there is no input.
     """
     try:
-        return _prompts.confirm(question)
+        return prompts.confirm(question)
     except click.Abort:
         if sys.stdin.isatty():
             raise

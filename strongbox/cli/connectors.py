@@ -51,18 +51,18 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
       strongbox connectors
       strongbox connectors restart shop-db
     """
-    from strongbox.cli import connectors_rest_calls
     from strongbox.operator_io.text import escape_unprintable
+    from strongbox.workflows import connector_control
 
     if do and not names:
         raise click.UsageError(
             f"name the connectors to {do}: `strongbox connectors -i INVENTORY` lists them"
         )
     if do:
-        connectors_rest_calls.request_connector_action(inventory, do, names)
+        connector_control.request_connector_action(inventory, do, names)
         click.echo(f"{do}: {', '.join(names)}")
         return
-    statuses = connectors_rest_calls.fetch_connector_summaries(inventory)
+    statuses = connector_control.fetch_connector_summaries(inventory)
     if as_json:
         click.echo(json.dumps([status.to_json_object() for status in statuses], indent=2))
     else:

@@ -21,18 +21,18 @@ from strongbox.cli.common import (
     load_cluster_for_cli,
 )
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
+from strongbox.custody import age, age_identity, kms_policy, recovery_key_format
+from strongbox.custody.key_backup_file import KeyBackupError
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.kms_policy import KmsKeyPrincipals
+from strongbox.custody.new_holders import describe_new_holders
+from strongbox.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
+from strongbox.custody.recovery_key_format import RecoveryKeyError
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import git
 from strongbox.operator_io.suggested_commands import CommandForm
-from strongbox.roles.custody import age, age_identity, kms_policy, recovery_key_format
-from strongbox.roles.custody.key_backup_file import KeyBackupError
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
-from strongbox.roles.custody.new_holders import describe_new_holders
-from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
-from strongbox.roles.custody.recovery_key_format import RecoveryKeyError
 
 _ACCOUNT = "arn:aws:iam::ACCOUNT:role/"
 

@@ -10,7 +10,6 @@ from typing import Any
 
 import click
 
-from strongbox.cli import drift_check
 from strongbox.cli.command_group import EXIT_FINDINGS, EXIT_OK, EXIT_UNKNOWN, echo_advice
 from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option, print_json
 from strongbox.cli.deploy_catalog import list_deploys
@@ -18,6 +17,7 @@ from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.run_output_lines import format_step
 from strongbox.services.dynamic_settings import UNDECLARED, UNREAD
+from strongbox.workflows import drift as drift_check
 
 
 class _DriftCommand(InventoryFirstCommand):

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, TypeVar
 
-from strongbox.cli._search_synonyms import SYNONYMS
 from strongbox.cli.command_group import CliError
+from strongbox.cli.search_synonyms import SYNONYMS
 
 if TYPE_CHECKING:
     import sqlite3

@@ -15,19 +15,19 @@ import click
 
 from strongbox.cli.command_group import CliError, echo_advice
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
+from strongbox.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
+from strongbox.pki import issued_client_certs
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.issued_client_certs import RecordedBundleOptions
+from strongbox.pki.trust_anchor import TrustAnchor
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
-from strongbox.roles.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
 from strongbox.roles.messages.kms_vault_policies import build_message_kms_statements
 from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
 from strongbox.roles.messages.vault_setup import render_message_vault_setup
-from strongbox.roles.tls.pki import issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
     find_volume_setting_using_key,

@@ -14,12 +14,12 @@ from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import count_with_noun
+from strongbox.pki import issued_client_certs, trust_anchor
+from strongbox.pki.certificate_profiles import EXPORTER_NAME
+from strongbox.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.metrics import monitoring_config
-from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
 from strongbox.wiring.host_context import metrics_scrape_targets
 
 # The name, operator flag and listener under which Prometheus is in the list of issued certificates.

@@ -15,23 +15,23 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from strongbox import project
 from strongbox.cli.ca_commands import create_missing_cas
 from strongbox.cli.command_group import CliError
 from strongbox.cli.common import load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
-from strongbox.operator_io import _prompts, atomic_write, git
+from strongbox.custody import age_identity
+from strongbox.operator_io import atomic_write, git, prompts
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.project import declaration, kafka_archive, ssh_aliases
-from strongbox.project.kafka_archive import ArchiveSource
-from strongbox.project.ssh_target import SshTarget
-from strongbox.roles.custody import age_identity
-from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.pki import ca_passphrase
 from strongbox.services.release_lines import ZOOKEEPER_LINE
 from strongbox.system.archive_spec import parse_sha512
 from strongbox.wiring.shared_role_inputs import archive_problems
+from strongbox.workflows import new as project
+from strongbox.workflows.new import declaration, kafka_archive, ssh_aliases
+from strongbox.workflows.new.kafka_archive import ArchiveSource
+from strongbox.workflows.new.ssh_target import SshTarget
 
 _KEYS = Path("~/.config/strongbox")
 _KNOWN_HOSTS = "known_hosts"
@@ -139,7 +139,7 @@ def _choose_archive(dialog: Dialog, *, archive: str | None, sha512: str | None) 
         )
     if archive is None and dialog.can_ask:
         question = f"Kafka's archive, as a file or URL (Enter downloads {version})"
-        archive = _prompts.ask(question, "", show_default=False).strip() or None
+        archive = prompts.ask(question, "", show_default=False).strip() or None
     source = ArchiveSource.choose(archive, sha512, version)
     source.require_available()
     return source
@@ -154,7 +154,7 @@ def _survey_and_confirm_hosts(
     with_disks = [dialog.choose_disks(host, surveys[host.target].disks) for host in named]
     dialog.confirm_weaker_settings(with_disks)
     click.echo(format_proposal(with_disks))
-    if dialog.can_ask and not _prompts.confirm(f"Create {name} with these hosts?", default=True):
+    if dialog.can_ask and not prompts.confirm(f"Create {name} with these hosts?", default=True):
         raise CliError("nothing was created")
     return with_disks
 

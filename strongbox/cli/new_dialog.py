@@ -13,17 +13,19 @@ import click
 
 from strongbox.cli.command_group import CliError
 from strongbox.engine.settings import _suggest_ip_address, validate_principal_name
-from strongbox.operator_io import _prompts
+from strongbox.operator_io import prompts
 from strongbox.operator_io.text import count_with_noun
-from strongbox.project import host_names
-from strongbox.project.declaration import (
+from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
+from strongbox.services.sizing import estimate_needed_memory_mib
+from strongbox.workflows.new import host_names
+from strongbox.workflows.new.declaration import (
     NewHost,
     _get_quorum,
     has_one_broker,
     list_weaker_settings,
 )
-from strongbox.project.host_names import HostNetwork, explain_invalid_name
-from strongbox.project.host_survey import (
+from strongbox.workflows.new.host_names import HostNetwork, explain_invalid_name
+from strongbox.workflows.new.host_survey import (
     SURVEY_SCRIPT,
     Disk,
     HostSurvey,
@@ -31,9 +33,7 @@ from strongbox.project.host_survey import (
     parse_address,
     parse_survey,
 )
-from strongbox.project.ssh_target import SshTarget, UnknownHostKeyError
-from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
-from strongbox.services._sizing import estimate_needed_memory_mib
+from strongbox.workflows.new.ssh_target import SshTarget, UnknownHostKeyError
 
 _CONTROLLER_NAME = re.compile(r"controller|kraft|ctrl", re.IGNORECASE)
 _ZOOKEEPER_NAME = re.compile(r"zoo|(?<![a-z])zk", re.IGNORECASE)
@@ -133,7 +133,7 @@ class Dialog:
                     f"{noun[0].upper()}{noun[1:]}s (the others are brokers; if you name all, each "
                     "runs both)"
                 )
-                answer = _prompts.ask(question, answer)
+                answer = prompts.ask(question, answer)
         chosen = {find_target(targets, name, "--controllers").name for name in split_names(answer)}
         if not chosen:
             raise CliError(f"a cluster needs a {noun}: name at least one with --controllers")
@@ -165,7 +165,7 @@ class Dialog:
                     f"from {compare}"
                 )
             click.echo(f"{shown}.\nCompare it with {compare}.")
-            if not _prompts.confirm("Is it the same?"):
+            if not prompts.confirm("Is it the same?"):
                 raise CliError(f"{target.name}: its key was not confirmed, so nothing was created")
         file = target.trust(key)
         click.echo(f"{target.name}: key added to {'known_hosts' if target.known_hosts else file}")
@@ -235,7 +235,7 @@ class Dialog:
                 if not self.can_ask:
                     refusals.append(f"{problem}: give it with --dns-name {host}=NAME")
                     break
-                name = _prompts.ask(f"{problem}. Its name for clients and other hosts")
+                name = prompts.ask(f"{problem}. Its name for clients and other hosts")
             chosen[host] = name
         if refusals:
             raise CliError("\n".join(refusals))
@@ -284,7 +284,7 @@ class Dialog:
         click.echo(listing if disks else f"{host.name} has no unused disk.")
         more = ", further ones hold the partitions" if host.is_broker else ""
         while has_unused:
-            answer = _prompts.ask(f"Disks to format (the first is main{more}), or {_NO_DISK}")
+            answer = prompts.ask(f"Disks to format (the first is main{more}), or {_NO_DISK}")
             try:
                 return replace(host, disks=_find_disks(host, disks, answer))
             except CliError as error:
@@ -301,7 +301,7 @@ class Dialog:
                 )
             )
         for key, reason in missing.items():
-            if not _prompts.confirm(f"Only for tests: {reason}. Set {key}?"):
+            if not prompts.confirm(f"Only for tests: {reason}. Set {key}?"):
                 raise CliError(f"{key} was declined, so nothing was created")
 
 

@@ -12,18 +12,18 @@ from pathlib import Path
 
 import click
 
-from strongbox import project
 from strongbox.cli.command_group import EXIT_FINDINGS, EXIT_OK, CliError
 from strongbox.cli.common import inventory_option, json_option, print_json
-from strongbox.compliance._acceptance import REASON_PLACEHOLDER
+from strongbox.compliance.acceptance import REASON_PLACEHOLDER
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
-from strongbox.project.pipelines import PIPELINES, describe_pipeline_problems
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.wiring._readiness.readiness import (
+from strongbox.workflows import new
+from strongbox.workflows.new.pipelines import PIPELINES, describe_pipeline_problems
+from strongbox.workflows.readiness.missing_items import (
     EARLIER_RELEASES,
     FOLDER_IN_GIT,
     Command,
@@ -34,7 +34,7 @@ from strongbox.wiring._readiness.readiness import (
     list_recommended_settings,
     sort_for_applying,
 )
-from strongbox.wiring._readiness.setting_places import Paste, SettingPlaces, format_assignment
+from strongbox.workflows.readiness.setting_places import Paste, SettingPlaces, format_assignment
 
 #: While items are open, the overview has only these questions: later steps build on them.
 _URGENT_QUESTIONS = (FOLDER_IN_GIT, EARLIER_RELEASES)
@@ -107,7 +107,7 @@ def _find_pipeline_problems() -> list[str] | None:
     if not (has_renewal("ci/run") and any(map(has_renewal, PIPELINES.values()))):
         return None
     problems = [*describe_pipeline_problems(Path.cwd())]
-    if not project.names_a_package(Path.cwd()):
+    if not new.names_a_package(Path.cwd()):
         problems.append(
             "requirements.txt names no package, so the pipeline cannot install strongbox: add its "
             "wheel or git+URL@COMMIT (see `strongbox help upgrade-strongbox`)"

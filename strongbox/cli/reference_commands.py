@@ -13,7 +13,7 @@ from strongbox.cli.command_group import CliError
 from strongbox.cli.common import build_table, json_option, print_json
 from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.operator_io.text import count_with_noun
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import verification_inputs
 
 _search_words_argument = click.argument("words", nargs=-1, metavar="[WORD]...")
 

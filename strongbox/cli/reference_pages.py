@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 from strongbox.cli.setting_rows import SettingRow, list_role_settings
 from strongbox.inventory.cluster import ROLES
 from strongbox.operator_io.suggested_commands import rewrite_help
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.plan import CONFIRMABLE
-from strongbox.wiring.verification_inputs import list_all_checks
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
+from strongbox.workflows.verify.verification_inputs import list_all_checks
 
 _HEAD = """\
 # Settings

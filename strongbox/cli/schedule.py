@@ -9,7 +9,6 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli._renewal_timer import RenewalJob, RenewalTimer
 from strongbox.cli.command_group import CliError
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
@@ -17,13 +16,14 @@ from strongbox.inventory.loader import WRONG_FOLDER_HINT
 from strongbox.operator_io.git import find_work_tree
 from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import escape_unprintable
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import (
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import (
     CaKeyring,
     CertificateAuthority,
     RotationStage,
     load_cluster_cas,
 )
+from strongbox.workflows.renewal_timer import RenewalJob, RenewalTimer
 
 _SYSTEMD = Path("/run/systemd/system")
 # They select programs and accounts, and are no secrets.

@@ -19,15 +19,15 @@ from strongbox.cli.command_group import (
     replace_inventory_placeholder,
 )
 from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option
-from strongbox.cli.status_findings import (
+from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
+from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
+from strongbox.workflows.status.findings import (
     ClusterStatus,
     Finding,
     HostStatus,
     QuorumStatus,
     list_findings,
 )
-from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
-from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 
 _MAX_CLIENTS_SHOWN = 10
 
@@ -61,7 +61,7 @@ def status(inventory: str, as_json: bool, timeout: int, fail_on_notes: bool = Fa
     Example:
       strongbox status
     """
-    from strongbox.cli.status_query import collect_status
+    from strongbox.workflows.status.observation import collect_status
 
     observed = collect_status(inventory, datetime.datetime.now(datetime.UTC), timeout)
     observed = replace(observed, notes=[*map(replace_inventory_placeholder, observed.notes)])

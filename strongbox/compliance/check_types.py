@@ -27,7 +27,7 @@ class Check:
     """The definition of a check: its ID, and a statement that is true when it passes.
 
     :param serves: the compliance controls it supports, as keys of
-        `roles.evidence.compliance_controls.REQUIREMENTS`.
+        `compliance.controls.REQUIREMENTS`.
     """
 
     id: str

@@ -34,7 +34,8 @@ from strongbox.services.lifecycle import decide_next_migration_phase
 from strongbox.services.unfinished_step import ProcedureStep
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import get_host_context
-from strongbox.wiring._phases.takeover_status import (
+from strongbox.wiring.access import build_broker_connections
+from strongbox.wiring.phases.takeover_status import (
     adopted_controller_ids,
     choose_adoption_phase,
     declared_controller_ids,
@@ -44,7 +45,6 @@ from strongbox.wiring._phases.takeover_status import (
     replica_placement_for_phase,
     require_adopted_cluster,
 )
-from strongbox.wiring.access import build_broker_connections
 
 NEEDS = DeployNeeds(
     archive=ArchiveNeed.FILE,

@@ -10,8 +10,8 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._membership_steps import find_revoked_hosts
 from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.runtime.membership_steps import find_revoked_hosts
 from strongbox.wiring.host_context import volumes_by_host
 
 NEEDS = DeployNeeds(all_hosts="it first checks the LUKS headers of all hosts")

@@ -17,7 +17,7 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import Commands
 from strongbox.roles.hardening import deploy as hardening
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.services._awaited_services import require_services_checked
+from strongbox.services.awaited_services import require_services_checked
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.host_context import hardening_by_host, make_safe_to_stop_check

@@ -31,7 +31,7 @@ from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.unfinished_step import ProcedureStep
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import get_host_context
-from strongbox.wiring._phases.migration_status import observe_migration_status
+from strongbox.wiring.phases.migration_status import observe_migration_status
 
 
 def _find_missing_groups(cluster: Cluster) -> list[str]:

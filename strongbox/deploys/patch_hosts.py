@@ -30,8 +30,8 @@ from strongbox.roles.patches.operations import (
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.operations import verify_volumes_can_reopen
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
-from strongbox.runtime._membership_steps import find_drained_brokers
 from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.runtime.membership_steps import find_drained_brokers
 from strongbox.services.lifecycle import ensure_service_started, loop_with_barriers
 from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.system.archive_spec import ArchiveNeed

@@ -10,11 +10,11 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import once_per_run
-from strongbox.roles.evidence import deploy
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring._readiness._cluster_origin import confirm_origin
-from strongbox.wiring.verification_inputs import (
+from strongbox.wiring.cluster_origin import confirm_origin
+from strongbox.workflows.verify import deploy
+from strongbox.workflows.verify.verification_inputs import (
     build_crash_test_brokers,
     build_expected_hosts,
     crash_test_problems,

@@ -38,20 +38,20 @@ from strongbox.roles.tls.revocation_sync import (
 )
 from strongbox.roles.tls.rotation import deploy as rotation
 from strongbox.roles.tls.rotation import expiry_recovery
+from strongbox.roles.tls.rotation.ca_plan import RotationStep
 from strongbox.roles.tls.rotation.participants import (
     RotationHosts,
     replaces_compromised_zookeeper_ca,
 )
-from strongbox.roles.tls.rotation.plan import RotationStep
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.roles.zookeeper import restart_request
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
-from strongbox.runtime._membership_steps import (
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.runtime.membership_steps import (
     check_members_for_renewal,
     check_members_for_rotation,
     report_unrenewed_voters,
 )
-from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.access import (
     build_broker_connections,

@@ -46,13 +46,8 @@ from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
-from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.runtime.former_host_revocation import (
-    list_host_certificates,
-    note_replaced_host,
-    revoke_former_certificates,
-)
+from strongbox.runtime.membership_steps import check_members_for_site
 from strongbox.services.broker_confirmation import Confirmation, require_confirmations
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.access import (
@@ -69,6 +64,11 @@ from strongbox.wiring.prechecks.all_hosts import run_prechecks
 from strongbox.wiring.prechecks.host_self_test import self_test_new_host
 from strongbox.wiring.prechecks.kafka_4_client_warnings import warn_of_incompatible_clients
 from strongbox.wiring.scram_salt import save_missing_scram_salt
+from strongbox.workflows.revoke.former_hosts import (
+    list_host_certificates,
+    note_replaced_host,
+    revoke_former_certificates,
+)
 
 NEEDS = SITE_NEEDS
 

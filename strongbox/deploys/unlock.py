@@ -37,9 +37,9 @@ from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.roles.volumes.plan import format_wipe_option
 from strongbox.roles.volumes.unlock_precheck import require_age_identity
 from strongbox.roles.zookeeper import deploy as zookeeper
-from strongbox.runtime._membership_steps import find_drained_brokers
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.services._awaited_services import require_services_checked
+from strongbox.runtime.membership_steps import find_drained_brokers
+from strongbox.services.awaited_services import require_services_checked
 from strongbox.services.restored_metadata import keep_newest_metadata
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
@@ -60,7 +60,7 @@ def unlock(*, reports_missed_work: bool = True) -> None:
     - It proves its pin, or the fingerprint on its console (`engine.host_identity`, in
       `begin_deploy`). In that case, no other host reaches its services (`refuse_live_hosts`).
     - The folder has the hosts' current key backups (`wiring.prechecks.stale_folder`, there too).
-    - It is not revoked (`runtime._membership_steps`, there too).
+    - It is not revoked (`runtime.membership_steps`, there too).
     - Its LUKS headers are authentic (`roles.volumes.keys.header_authentication`, when unlocking).
     """
     cluster = begin_deploy()

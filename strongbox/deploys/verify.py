@@ -16,20 +16,20 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.fact_cache import add_to_next_prefetch
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.run_session import begin_read_only_run
-from strongbox.roles.common._background_tasks import make_tasks_probe
+from strongbox.roles.common.background_tasks import make_tasks_probe
 from strongbox.roles.common.key_isolation import make_key_access_probe
-from strongbox.roles.evidence import deploy
 from strongbox.roles.hardening.sudo_recordings import make_recordings_probe
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring._readiness._cluster_origin import confirm_origin
 from strongbox.wiring.access import prefetch_revocation_state
-from strongbox.wiring.cluster_members import list_member_probes
+from strongbox.wiring.cluster_origin import confirm_origin
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.locked_hosts import find_locked_hosts
 from strongbox.wiring.prechecks.stale_folder import warn_of_stale_folder
-from strongbox.wiring.role_checks import list_forbidden_keys, make_audit_logs_probe
-from strongbox.wiring.verification_inputs import build_expected_hosts
+from strongbox.workflows.verify import deploy
+from strongbox.workflows.verify.cluster_members import list_member_probes
+from strongbox.workflows.verify.role_checks import list_forbidden_keys, make_audit_logs_probe
+from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 
 NEEDS = DeployNeeds(archive=ArchiveNeed.DIGEST, sets_exit_code=True, reports_down_hosts=True)
 

@@ -15,8 +15,8 @@ import click
 
 from strongbox.engine.host.disk_identity import CONSOLE_DIGITS
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io._prompts import prompting
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.prompts import prompting
 
 PATTERN = f"(?:[0-9a-fA-F]{{4}}-?){{{CONSOLE_DIGITS // 4}}}"
 

@@ -24,7 +24,7 @@ from pyinfra.api.state import BaseStateCallback
 from pyinfra.context import ctx_state
 from typing_extensions import override
 
-from strongbox.engine._call_format import DEFAULT_LIMIT_S, CallPayload, HostCallError, parse_reply
+from strongbox.engine.call_format import DEFAULT_LIMIT_S, CallPayload, HostCallError, parse_reply
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call, try_calls
 from strongbox.engine.probes import Probe, ProbeFact

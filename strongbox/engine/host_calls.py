@@ -21,7 +21,7 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from pyinfra.context import ctx_state
 from typing_extensions import override
 
-from strongbox.engine._call_format import (
+from strongbox.engine.call_format import (
     BaseCallCommand,
     Call,
     HostCallError,

@@ -22,7 +22,7 @@ from pyinfra.api.operation import operation
 from pyinfra.connectors.ssh import SSHConnector
 
 from strongbox.engine import console_fingerprints, ssh_channel
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host import disk_identity
 from strongbox.engine.host.identity_files import (
     IN_TPM,
@@ -58,7 +58,7 @@ from strongbox.engine.operations import (
 from strongbox.engine.run_options import SessionError, get_run_options
 from strongbox.engine.ssh_frame import FramedCommand
 from strongbox.operator_io import atomic_write
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.confirmation import ask_for_enter
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.distros import PackageNeed

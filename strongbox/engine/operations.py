@@ -28,7 +28,7 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
-from strongbox.engine._approval import record_or_require_approval
+from strongbox.engine.approval import record_or_require_approval
 from strongbox.engine.fact_cache import (
     HostQuery,
     cached_probe_results,
@@ -57,7 +57,7 @@ from strongbox.engine.file_plan import (
 from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
 from strongbox.engine.service_accounts import Account, create_account_command, explain_refusals
-from strongbox.operator_io._change import DESTRUCTIVE_MARK, Change
+from strongbox.operator_io.change import DESTRUCTIVE_MARK, Change
 from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro

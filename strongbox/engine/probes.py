@@ -12,8 +12,8 @@ from pyinfra import state
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
-from strongbox.engine._call_format import NEW_HOST, HostCallError, parse_reply
 from strongbox.engine.call_codec import INCOMPLETE
+from strongbox.engine.call_format import NEW_HOST, HostCallError, parse_reply
 from strongbox.engine.host_calls import CallCommand, HostCall
 
 T = TypeVar("T")

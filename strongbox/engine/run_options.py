@@ -67,7 +67,7 @@ def is_essential_run() -> bool:
 
 
 def is_urgent_run() -> bool:
-    """Return whether this run may work while a long one copies data: see `engine._long_run`.
+    """Return whether this run may work while a long one copies data: see `engine.long_run`.
 
     That is an unlock, a routine renewal, or ``deploys/access.py``.
     """

@@ -27,7 +27,7 @@ from pydantic import (
 from pydantic.config import JsonDict
 from pydantic.fields import FieldInfo
 
-from strongbox.engine._ansible_names import advise_on_ansible_name
+from strongbox.engine.ansible_names import advise_on_ansible_name
 from strongbox.engine.name_suggestions import (
     _is_alike_after_prefix,
     find_close_name,

@@ -37,7 +37,8 @@ from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine, make_unix_command, write_stdin
 
 from strongbox.engine import pyinfra_patches, sudo
-from strongbox.engine._call_format import (
+from strongbox.engine.call_codec import INCOMPLETE
+from strongbox.engine.call_format import (
     NEW_HOST,
     RUN_PROGRAM,
     BaseCallCommand,
@@ -45,7 +46,6 @@ from strongbox.engine._call_format import (
     HostCallError,
     encode_program,
 )
-from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host import identity_proof, tls_tunnel
 from strongbox.engine.host.identity_files import IN_TPM, ON_VOLUME
 from strongbox.engine.host.shell_command import run_shell

@@ -18,7 +18,7 @@ from typing import Any, cast
 from gevent.lock import RLock
 
 from strongbox.engine.ssh_frame import FramedCommand, FrameError, NotStartedError
-from strongbox.operator_io import _prompts
+from strongbox.operator_io import prompts
 from strongbox.operator_io.secret_source import (
     Secret,
     SecretError,
@@ -179,7 +179,7 @@ def _ask_on_terminal(user: str) -> str:
     sys.stderr.flush()  # erases the progress line
     # A run's own handler of Ctrl-C exits at once, which would leave the terminal without echo.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
-    with _prompts.prompting():
+    with prompts.prompting():
         try:
             return getpass.getpass(f"sudo password of {user} on the hosts: ")
         except EOFError:

@@ -33,13 +33,13 @@ from strongbox.entry_points.settings import (
     load_with_peers,
 )
 from strongbox.inventory.cluster import DeclaredHost
+from strongbox.pki import certificate_profiles as profiles
 from strongbox.roles.tls import checks as role_checks
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
 from strongbox.roles.tls.keystore_planning import (
     get_cached_keystore_plan,
 )
-from strongbox.roles.tls.pki import certificate_profiles as profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.trust_anchor_update import load_ca_directory
 from strongbox.runtime.process_secrets import remove_passphrase_from_env

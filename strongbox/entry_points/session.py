@@ -33,18 +33,18 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
 from strongbox.engine.run_session import lock_single_host, relock_after_reboot, report_downgrade
+from strongbox.engine.ssh.known_hosts import load_known_hosts
 from strongbox.entry_points.host.service_probe import has_python
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.operator_io.interrupts import replace_pyinfra_handler
-from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.pki import ca_passphrase
 from strongbox.runtime import confirmation_prompt
-from strongbox.runtime._approval_token import print_token_or_require_approval
-from strongbox.runtime._empty_options import refuse_empty_options
+from strongbox.runtime.approval_token import print_token_or_require_approval
 from strongbox.runtime.command_form import follow_command_line
+from strongbox.runtime.empty_options import refuse_empty_options
 from strongbox.runtime.host_selection import match_hosts, validate_selection
 from strongbox.runtime.process_secrets import disable_core_dumps
-from strongbox.runtime.ssh.known_hosts import load_known_hosts
 
 P = ParamSpec("P")
 _GIT_LOCK = BoundedSemaphore()

@@ -16,7 +16,7 @@ from strongbox.engine.settings import RemotePath, RoleSettings
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.inventory.role_hosts import combine_role_hosts, drop_foreign_keys, load_role_host
 from strongbox.inventory.stored_confirmations import describe_stored_confirmations, read_host_data
-from strongbox.wiring._membership_evidence import find_revoked_in_anchor
+from strongbox.wiring.membership_evidence import find_revoked_in_anchor
 
 # Names are put into shell commands, unit files and needrestart's Perl as they are.
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,63}")

@@ -50,8 +50,8 @@ from strongbox.roles.volumes.operations import (
 )
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.roles.volumes.unlock_precheck import require_age_identity
-from strongbox.wiring._membership_evidence import find_revoked_in_anchor
 from strongbox.wiring.host_context import build_ebs_hosts, check_ebs_volumes_in_aws, volumes_by_host
+from strongbox.wiring.membership_evidence import find_revoked_in_anchor
 from strongbox.wiring.prechecks.stale_folder import require_current_key_backups
 
 #: As ``volumes_layout``: the settings of each volume, by its name.

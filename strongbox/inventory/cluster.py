@@ -14,6 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, get_type_hints
 
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.removed_settings import advise_on_removed_setting
 from strongbox.engine.settings import (
     CommonSettings,
@@ -24,6 +25,7 @@ from strongbox.engine.settings import (
     find_unknown_keys,
 )
 from strongbox.inventory.connect_acls import add_connect_deny_acls
+from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.inventory.service_catalog import (
     BROKERS,
     CONNECT,
@@ -36,6 +38,9 @@ from strongbox.inventory.service_catalog import (
 from strongbox.inventory.shared_hosts import find_port_clashes, select_services
 from strongbox.inventory.shared_settings import SharedSettings
 from strongbox.inventory.skip_settings import SkipSettings
+from strongbox.pki import cluster_cas
+from strongbox.pki import settings as tls_settings
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.access import settings as access_settings
 from strongbox.roles.access.settings import AccessSettings, PrincipalAcls
 from strongbox.roles.adoption import plan as adoption
@@ -46,10 +51,8 @@ from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.connectors import acls, mirrors
 from strongbox.roles.connectors.settings import Connector, ConnectorsSettings
 from strongbox.roles.controller.settings import ControllerSettings
-from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.ebs import settings as ebs_settings
 from strongbox.roles.ebs.settings import EbsSettings
-from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.kafka.settings import KafkaSettings
@@ -60,10 +63,7 @@ from strongbox.roles.migration.settings import MigrateSettings
 from strongbox.roles.moves.settings import MoveSettings
 from strongbox.roles.patches.settings import PatchSettings
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls import settings as tls_settings
-from strongbox.roles.tls.pki import cluster_cas
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.volumes.files import describe_volumes_by_uuid
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.roles.zookeeper.settings import ZookeeperSettings

@@ -16,7 +16,7 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra_cli.exceptions import UnexpectedExternalError
 
 from strongbox.engine import pyinfra_patches
-from strongbox.inventory import _lost_declarations
+from strongbox.inventory import lost_declarations
 from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.shared_hosts import ENTRIES
@@ -40,7 +40,7 @@ def _record_terraform_entries(read: pyinfra_patches.Function, output: str | None
     for host, data, groups in read(output):
         place = f"Terraform's {output or 'pyinfra_inventory.value'}"
         place += "" if groups[-1] == "all" else f".{groups[-1]}"
-        _lost_declarations.TERRAFORM_ENTRIES.setdefault(host, {})[place] = data
+        lost_declarations.TERRAFORM_ENTRIES.setdefault(host, {})[place] = data
         yield host, data, groups
 
 
@@ -81,7 +81,7 @@ def _exec_settings_file(file: str, return_locals: bool = False) -> dict[str, Any
             raise PyinfraError(
                 f"{file}: {name} has a colon, which assigns nothing in Python: write {name} = …"
             )
-    _lost_declarations.VARIABLES[Path(file).resolve()] = variables
+    lost_declarations.VARIABLES[Path(file).resolve()] = variables
     return variables
 
 
@@ -140,8 +140,8 @@ def _record_written_groups(
     written = {}
     for name, hosts in groups.items():
         shared_settings = dict(variables[name][1]) if isinstance(variables[name], tuple) else {}
-        written[name] = _lost_declarations.WrittenGroup(hosts, shared_settings)
-    _lost_declarations.WRITTEN_GROUPS[Path(file).resolve()] = written
+        written[name] = lost_declarations.WrittenGroup(hosts, shared_settings)
+    lost_declarations.WRITTEN_GROUPS[Path(file).resolve()] = written
 
 
 def _has_shared_host(hosts_by_group: Mapping[str, Collection[str]]) -> bool:

@@ -15,9 +15,9 @@ import click
 
 from strongbox.engine.pyinfra_patches import speed_up_inventory_loading
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory._lost_declarations import find_ineffective_settings, find_lost_declarations
 from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
 from strongbox.inventory.host_names import expand_host_names
+from strongbox.inventory.lost_declarations import find_ineffective_settings, find_lost_declarations
 from strongbox.inventory.role_hosts import SingleRolesError, uses_single_roles
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS, SERVICES

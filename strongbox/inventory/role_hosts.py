@@ -23,8 +23,8 @@ from strongbox.inventory.cluster import (
     find_shared_volumes_hosts,
 )
 from strongbox.inventory.service_catalog import GROUPS
+from strongbox.pki import settings as tls_settings
 from strongbox.roles.ebs import settings as ebs_settings
-from strongbox.roles.tls import settings as tls_settings
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.services.java_service import ServiceSettings
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import git
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
+from strongbox.pki.trust_anchor import locate_anchor
 
 _SETTINGS = (
     "audit_identity", "common_sudo_password_file", "custody_identity_file",

@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.file_plan import majority_size
-from strongbox.inventory._deploy_target import list_target_hosts
 from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.deploy_target import list_target_hosts
 
 
 def find_reasons_not_to_skip(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from strongbox.migrations import ca_manifests
-from strongbox.roles.tls.pki import anchor_conversions
-from strongbox.roles.tls.pki.ca_directory import CaDirectory, reject_inconsistent_ca_stages
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
+from strongbox.pki import anchor_conversions
+from strongbox.pki.ca_directory import CaDirectory, reject_inconsistent_ca_stages
+from strongbox.pki.trust_anchor import TrustAnchor
 
 
 @dataclass(frozen=True)

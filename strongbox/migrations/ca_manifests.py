@@ -15,16 +15,16 @@ from pathlib import Path
 from strongbox.migrations.signed_statement import SignedStatement, parse_signed_statement
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.tls.key_services.key_service_base import KeyMissingError
-from strongbox.roles.tls.pki import ca_key_proof, keystores, private_keys, trust_anchor
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import (
+from strongbox.pki import ca_key_proof, keystores, private_keys, trust_anchor
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import (
     CaKeyring,
     CertificateAuthority,
     ClusterCas,
     RotationStage,
 )
-from strongbox.roles.tls.pki.trust_anchor import RESTORE, SIGN, TrustError
+from strongbox.pki.key_services.key_service_base import KeyMissingError
+from strongbox.pki.trust_anchor import RESTORE, SIGN, TrustError
 
 _REMEDY = f"{RESTORE}. Only if no intact copy is left, run `{SIGN} --anchor-lost`"
 _TRUSTED, _LOST = "trusted ", "lost "

@@ -6,9 +6,9 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
+from strongbox.pki import issued_client_certs, revoked_certificates
+from strongbox.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.access import revocation_list
-from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 
 
 def move_absolute_paths_out_of_records(folder: Path) -> None:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from strongbox.pki import revoked_certificates, revoked_clients
 from strongbox.roles.access import revocation_list
-from strongbox.roles.tls.pki import revoked_certificates, revoked_clients
 
 
 def describe_moves(folder: Path, anchor: Path) -> list[str]:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import click
 
-from strongbox.operator_io._prompts import NOTHING_CHANGED, prompting
+from strongbox.operator_io.prompts import NOTHING_CHANGED, prompting
 
 _PENDING: list[Callable[[], None]] = []
 

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import click
 
-from strongbox.operator_io._child_process import run_until_exit
-from strongbox.operator_io._tracked_content import is_safe_to_track
+from strongbox.operator_io.child_process import run_until_exit
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import abbreviate, escape_controls
+from strongbox.operator_io.tracked_content import is_safe_to_track
 
 IGNORE_FILE = ".gitignore"
 #: The folder in which the manual tells operators to keep passwords.

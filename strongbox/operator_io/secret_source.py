@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.operator_io._child_process import run_until_exit
+from strongbox.operator_io.child_process import run_until_exit
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.shell_syntax import (
     find_shell_syntax,

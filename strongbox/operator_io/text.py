@@ -76,3 +76,8 @@ def escape_unprintable(text: str) -> str:
 def escape_controls(text: str) -> str:
     """Return the text with all that could control a terminal escaped, except line ends and tabs."""
     return _CONTROLS.sub(lambda found: escape_unprintable(found[0]), text)
+
+
+def format_error_lines(message: str) -> str:
+    """Return an error as a command prints it, with ``strongbox:`` before each line."""
+    return "\n".join(f"strongbox: {escape_controls(line)}" for line in message.splitlines())

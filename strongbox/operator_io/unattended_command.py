@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from strongbox.operator_io._child_process import run_until_exit
+from strongbox.operator_io.child_process import run_until_exit
 from strongbox.operator_io.error_secrets import mask_error_secrets
 from strongbox.operator_io.secret_source import find_command_problem
 from strongbox.operator_io.text import escape_unprintable

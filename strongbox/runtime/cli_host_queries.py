@@ -21,7 +21,7 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import State
 from pyinfra.context import ctx_config, ctx_state
 
-from strongbox.engine._call_format import HostCallError, NoResponseError
+from strongbox.engine.call_format import HostCallError, NoResponseError
 from strongbox.engine.host_calls import RefusedHostError
 from strongbox.engine.host_identity import BY_UNLOCKING, HostIdentityError, prepare_pinned_hosts
 from strongbox.engine.operations import make_properties_probe
@@ -33,9 +33,9 @@ from strongbox.roles.adoption.plan import PROPERTIES, broker_adoption_phase
 from strongbox.runtime import run_output_lines
 from strongbox.runtime.preflight import find_lax_host_key_checking
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.wiring._phases.migration_status import server_properties_path
-from strongbox.wiring._phases.takeover_status import infer_adoption_phase
 from strongbox.wiring.access import list_kafka_servers
+from strongbox.wiring.phases.migration_status import server_properties_path
+from strongbox.wiring.phases.takeover_status import infer_adoption_phase
 
 T = TypeVar("T")
 

@@ -10,16 +10,16 @@ from typing import Any
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.engine import _approval, pyinfra_patches
+from strongbox.engine import approval, pyinfra_patches
 from strongbox.engine.operations import fail_operation
-from strongbox.operator_io._change import Change
-from strongbox.operator_io._prompts import prompting
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.confirmation import (
     ask_for_enter,
     confirm_before_change,
     is_confirming,
     require_confirmation,
 )
+from strongbox.operator_io.prompts import prompting
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.runtime.terminal import print_message
 
@@ -32,8 +32,8 @@ def prompt_for_confirmation() -> str:
 
     :raises PyinfraError: if there is no input.
     """
-    _repeat_changes("These changes need your attention:", _approval.list_notable_changes())
-    is_destructive = bool(_approval.list_destructive_changes())
+    _repeat_changes("These changes need your attention:", approval.list_notable_changes())
+    is_destructive = bool(approval.list_destructive_changes())
     try:
         return ask_for_enter("apply these changes", needs_yes=is_destructive)
     except EOFError as error:
@@ -82,7 +82,7 @@ def _ask_for_pyinfra(ask: Callable[[str], bool], message: str) -> bool:
     if state.is_executing:
         with prompting(_ENDED):
             return ask(message)
-    if not (sys.stdin.isatty() and _approval.list_notable_changes()):
+    if not (sys.stdin.isatty() and approval.list_notable_changes()):
         with prompting():
             return ask(message)
     print_message(message)

@@ -20,15 +20,15 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
 from strongbox.roles.volumes.unlock_precheck import load_key_holders
-from strongbox.runtime._membership_steps import refuse_revoked_hosts
-from strongbox.wiring._phases.migration_status import (
+from strongbox.runtime.membership_steps import refuse_revoked_hosts
+from strongbox.wiring.access import prefetch_revocation_state
+from strongbox.wiring.cluster_origin import plan_origin_update
+from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.phases.migration_status import (
     prefetch_migration_phases,
     refuse_zookeeper_removal,
     with_migration_phase,
 )
-from strongbox.wiring._readiness._cluster_origin import plan_origin_update
-from strongbox.wiring.access import prefetch_revocation_state
-from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.prechecks.stale_folder import require_current_folder
 
 
@@ -103,7 +103,7 @@ def get_cluster_in_current_phase(without: Collection[str] = ()) -> Cluster:
     """
     declared = cast(Cluster, state.strongbox_cluster)  # type: ignore[attr-defined]
     if declared.joins:
-        from strongbox.wiring._phases.takeover_status import with_adoption_phase  # slow to import
+        from strongbox.wiring.phases.takeover_status import with_adoption_phase  # slow to import
 
         declared = once_per_run("cluster as joined", lambda: with_adoption_phase(declared, without))
     if not declared.is_migrating_to_kraft:

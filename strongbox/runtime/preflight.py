@@ -18,15 +18,16 @@ from pyinfra import logger
 from pyinfra.api.exceptions import ConnectError, PyinfraError
 from pyinfra.connectors.ssh import SSHConnector
 
-from strongbox.engine import _approval, host_enrollment, host_identity, pyinfra_patches, run_session
+from strongbox.engine import approval, host_enrollment, host_identity, pyinfra_patches, run_session
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import collect_next_steps, fail_at_end
 from strongbox.engine.pyinfra_patches import Function
 from strongbox.engine.run_options import RunOptions
 from strongbox.engine.settings import SettingsError
+from strongbox.engine.ssh import client, known_hosts
 from strongbox.inventory import file_reader
-from strongbox.inventory._deploy_target import list_target_hosts
 from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.deploy_target import list_target_hosts
 from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS
@@ -39,23 +40,22 @@ from strongbox.inventory.stored_confirmations import describe_stored_confirmatio
 from strongbox.operator_io.interrupts import exit_on_interrupt
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
-from strongbox.roles.kafka._harmful_properties import describe_harmful_properties
+from strongbox.roles.kafka.harmful_properties import describe_harmful_properties
 from strongbox.runtime import (
-    _approval_token,
+    approval_token,
     deploys_on_command_line,
     run_output_lines,
     run_reporter,
 )
-from strongbox.runtime._empty_options import refuse_empty_options
 from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping, require_identity_to_unlock
+from strongbox.runtime.empty_options import refuse_empty_options
 from strongbox.runtime.host_selection import validate_selection
 from strongbox.runtime.process_secrets import (
     disable_core_dumps,
     remove_passphrase_from_env,
 )
 from strongbox.runtime.run_reporter import RunReporter
-from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring.connectors import plugin_problems
@@ -164,7 +164,7 @@ def _plan_and_report(
     if reporter:
         return reporter.show_plan_and_confirm(can_diff), *rest
     if hasattr(state, "strongbox_cluster"):  # single roles arrange for this themselves
-        _approval_token.print_token_or_require_approval()
+        approval_token.print_token_or_require_approval()
     return can_diff, *rest
 
 
@@ -184,7 +184,7 @@ def _print_next_steps(state: Any, steps: Sequence[str]) -> None:
 
 def _exit_for_failures(failures: Sequence[str]) -> None:
     """Print the errors of `fail_at_end`, and fail a run that would exit with 0."""
-    failures = [*failures, *_approval.describe_postponed_changes()]
+    failures = [*failures, *approval.describe_postponed_changes()]
     if failures:
         print_message(rewrite_commands("\n    ".join(["incomplete:", *failures])), "red")
         ending = sys.exception()
@@ -407,7 +407,7 @@ def _store_cluster_and_options(
     )
     is_deploy = deploys_on_command_line.is_deploy_invocation(params["operations"])
     has_plan = is_deploy and not any(deploy.sets_exit_code for deploy in deploys)
-    if has_plan and not _approval.is_unattended_essential_run():
+    if has_plan and not approval.is_unattended_essential_run():
         state.check_for_changes = True  # with -y, pyinfra would find no destructive change in time
 
 

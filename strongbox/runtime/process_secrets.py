@@ -26,7 +26,7 @@ def remove_passphrase_from_env(cluster: Cluster) -> None:
     """Move the CA passphrase from the environment into this process's memory, even if it is not
     needed.
     """
-    from strongbox.roles.tls.pki import ca_passphrase  # `strongbox help` does without it
+    from strongbox.pki import ca_passphrase  # `strongbox help` does without it
 
     sources = {node.tls.passphrase_source.variable for node in cluster.nodes.values()}
     for variable in {ca_passphrase.DEFAULT_VARIABLE, *sources} - {""}:

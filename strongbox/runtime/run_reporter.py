@@ -30,14 +30,14 @@ from pyinfra.context import ctx_host
 from pyinfra_cli import prints
 
 from strongbox import version
-from strongbox.engine import _approval, pyinfra_patches
+from strongbox.engine import approval, pyinfra_patches
 from strongbox.engine.operations import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime import (
-    _approval_token,
+    approval_token,
     confirmation_prompt,
     deploys_on_command_line,
     run_diff,
@@ -245,14 +245,14 @@ class RunReporter(BaseStateCallback, logging.Handler):
                     "yellow",
                 )
             return can_diff
-        if self._may_hide_plan() and not _approval.is_plan_refused():
+        if self._may_hide_plan() and not approval.is_plan_refused():
             self._hide_plan()
         else:
             for line in self.withheld:  # no execution follows
                 print_message(line)
             self._print_plan()
         if hasattr(state, "strongbox_cluster"):
-            _approval_token.print_token_or_require_approval()
+            approval_token.print_token_or_require_approval()
         if not (dry or as_json or yes):
             self._ask_for_confirmation(self._has_changes())
         self.began, self.changes, self.counts = time.monotonic(), 0, ChangeCounts()
@@ -277,7 +277,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             self._print_summary("would change")
 
     def _has_changes(self) -> bool:
-        return bool(self.changes or _approval.list_destructive_changes())
+        return bool(self.changes or approval.list_destructive_changes())
 
     def _ask_for_confirmation(self, has_changes: bool) -> None:
         if not has_changes:  # the steps still run, as some only check the cluster

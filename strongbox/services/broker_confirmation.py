@@ -17,13 +17,13 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import NEW_HOST, NoResponseError
+from strongbox.engine.call_format import NEW_HOST, NoResponseError
 from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import HostCall, advise_making_reachable, host_call
 from strongbox.engine.operations import Commands, _report_changes, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.wait_status import track_wait_status
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.services.host.own_broker import (

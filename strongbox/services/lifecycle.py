@@ -23,7 +23,7 @@ if it fails to reload them (`ensure_keystores_loaded`), and to close a revoked h
 (`roles.zookeeper.restart_request`).
 
 Patching, the swap of an EBS volume and the crash tests stop a service for their own work: see
-`roles.patches`, `roles.ebs` and `roles.evidence`.
+`roles.patches`, `roles.ebs` and `workflows.verify`.
 """
 
 from __future__ import annotations
@@ -60,9 +60,9 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.engine.wait_status import track_wait_status
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.protocol.polling import poll
-from strongbox.services._awaited_services import (
+from strongbox.services.awaited_services import (
     get_unchecked_services,
     is_awaited,
     track_until_ready,

@@ -33,7 +33,7 @@ from strongbox.engine.operations import (
     report_change,
     require_fact,
 )
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.services.host.metadata_logs import (
     MetadataCopy,
     ObservedLog,

@@ -16,9 +16,9 @@ from pyinfra.api.util import print_host_combined_output
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
-from strongbox.engine._call_format import HostCallError
-from strongbox.engine._long_run import OutdatedPlanError, admit_urgent_runs_when_idle
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
+from strongbox.engine.long_run import OutdatedPlanError, admit_urgent_runs_when_idle
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.operator_io.text import escape_unprintable

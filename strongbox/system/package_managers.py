@@ -15,7 +15,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from strongbox.operator_io._child_process import run_until_exit
+from strongbox.operator_io.child_process import run_until_exit
 
 _LIMIT_S = 600
 

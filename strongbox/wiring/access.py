@@ -10,12 +10,13 @@ from itertools import compress, product
 from pyinfra import host, inventory, logger
 
 from strongbox.engine import fact_cache
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
+from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.desired_state import build_desired_access
 from strongbox.roles.access.encryption_rules import build_encryption_rule
@@ -31,7 +32,6 @@ from strongbox.roles.connect.host.operator_revocations import are_operators_bloc
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
 )
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.services.broker_confirmation import (
     is_new_host_error,
     make_ranking_call,

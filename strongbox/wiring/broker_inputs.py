@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 
 from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.pki import certificate_profiles
 from strongbox.roles.kafka.layout import USER, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.kafka.settings import ClientListener, KafkaSettings
@@ -16,7 +17,6 @@ from strongbox.roles.kafka.supported_releases import (
     list_unknown_version_warnings,
 )
 from strongbox.roles.migration.plan import MigrationPhase
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.services import record_size_limit
 from strongbox.wiring import shared_role_inputs

@@ -8,14 +8,14 @@ from dataclasses import replace
 
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import StoreType, build_store_paths
+from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.revocation_list import RevocationListError
 from strongbox.roles.connect.files import KAFKA, PRINCIPAL, REST, USER, ConnectHost, WorkerLayout
 from strongbox.roles.connect.operations import CONNECT
 from strongbox.roles.connect.rest_access import RestAccessList
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import connectors, shared_role_inputs

@@ -14,6 +14,9 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
+from strongbox.pki import issued_client_certs, trust_anchor
+from strongbox.pki.producer_public_keys import SigningKeyError, signing_key_id
+from strongbox.pki.trust_anchor import TrustAnchor, locate_anchor, read_anchor
 from strongbox.roles.clients.client_bundle import SIGNING_KEY, ClientCertIssuer
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors import mirrors
@@ -32,9 +35,6 @@ from strongbox.roles.connectors.settings import mirror_connector_names
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.deploy import authenticate_ca_directory
 from strongbox.roles.tls.operations import get_shared_ca_keyring
-from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError, signing_key_id
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor, locate_anchor, read_anchor
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.system.archive_spec import (
     ArchiveError,

@@ -7,6 +7,7 @@ from typing import Any
 
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.pki import certificate_profiles
 from strongbox.roles.controller.files import STORE, USER, ControllerHost, ControllerLayout
 from strongbox.roles.controller.operations import CONTROLLER
 from strongbox.roles.controller.settings import (
@@ -14,7 +15,6 @@ from strongbox.roles.controller.settings import (
     properties_to_copy_to_controllers,
 )
 from strongbox.roles.migration.plan import MigrationPhase
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.wiring import shared_role_inputs
 

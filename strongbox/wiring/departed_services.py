@@ -29,7 +29,7 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.inventory.cluster import DeclaredHost
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.connect.files import WorkerLayout
 from strongbox.roles.controller.files import ControllerLayout
@@ -41,8 +41,8 @@ from strongbox.roles.zookeeper.files import ZookeeperLayout
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.services.java_service import ServiceFolders
 from strongbox.services.lifecycle import ServiceLifecycle, poll_until_no_problem
-from strongbox.wiring._phases.migration_status import fetch_server_properties
 from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.phases.migration_status import fetch_server_properties
 from strongbox.wiring.shared_role_inputs import list_service_folders
 
 _BESIDE_BROKER = (WorkerLayout, ControllerLayout, ZookeeperLayout)

@@ -10,14 +10,14 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.custody import header_backup_list
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.custody import header_backup_list
+from strongbox.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.certified_hosts import ZOOKEEPER
+from strongbox.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.certified_hosts import ZOOKEEPER
-from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.wiring.host_context import get_host_context
 

@@ -398,14 +398,14 @@ class HostContext:
     @property
     def role_checks(self) -> list[RoleCheck]:
         """The checks that the host's roles contribute to a verification."""
-        from strongbox.wiring.role_checks import list_role_checks  # other runs need none
+        from strongbox.workflows.verify.role_checks import list_role_checks  # other runs need none
 
         return list_role_checks(self)
 
     @cached_property
     def crypto_assets(self) -> AssetListing:
         """The entries of the host's roles in the cryptographic inventory."""
-        from strongbox.wiring.role_assets import list_role_assets
+        from strongbox.workflows.verify.role_assets import list_role_assets
 
         return list_role_assets(self)
 
@@ -413,7 +413,7 @@ class HostContext:
     def lists_cluster_assets(self) -> bool:
         """Whether this is the one host that also lists the cluster-wide cryptographic assets.
 
-        That is the first broker. `wiring.verification_inputs` chooses another host if a
+        That is the first broker. `workflows.verify.verification_inputs` chooses another host if a
         verification cannot inspect it.
         """
         return self.name == next(iter(self.cluster.brokers or self.cluster.nodes))
@@ -443,7 +443,7 @@ class HostContext:
         A host that was renamed in the inventory is recognized by the names of its audit logs.
         """
         from strongbox.roles.audit.checkpoints import parse_checkpoints
-        from strongbox.roles.evidence.deploy import get_inheritance
+        from strongbox.workflows.verify.deploy import get_inheritance
 
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
         baselines = get_inheritance(folder, self.cluster.any_host.evidence.signing).state.baselines
@@ -565,7 +565,7 @@ class _ClusterContext:
     def volumes(self) -> dict[str, VolumesHost]:
         periods = self.cluster.any_host.evidence.cryptoperiods
         if periods.dates:
-            from strongbox.roles.evidence import stored_report_reader
+            from strongbox.workflows.verify import stored_report_reader
 
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
             signing, invalid = self.cluster.any_host.evidence.signing, dict[str, str]()

@@ -15,6 +15,7 @@ from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import make_accounts_query
 from strongbox.inventory.service_catalog import UNITS
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.audit.files import UNIT as AUDIT_UNIT
 from strongbox.roles.audit.files import AuditedService, AuditHost, forwarder_keystore_path
 from strongbox.roles.audit.role import AuditHostRole
@@ -32,7 +33,6 @@ from strongbox.roles.metrics.files import UNIT as METRICS_UNIT
 from strongbox.roles.metrics.files import MetricsHost, exporter_directory_paths
 from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls.keystore_planning import jitter_renew_fraction
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.role import TlsHostRole
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.roles.volumes.role import VolumesHostRole

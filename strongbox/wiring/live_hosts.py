@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from pyinfra import host, inventory
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import CONFIRM_SETTING, Proof, get_pin
 from strongbox.engine.run_options import SessionError

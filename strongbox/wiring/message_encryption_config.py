@@ -11,6 +11,9 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import run_secret_command
 from strongbox.operator_io.text import decode_text
+from strongbox.pki import issued_client_certs, trust_anchor
+from strongbox.pki.producer_public_keys import SigningKeyError, signing_key_id
+from strongbox.pki.trust_anchor import TrustAnchor
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
     JAVA,
@@ -26,9 +29,6 @@ from strongbox.roles.clients.client_bundle import (
 )
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
-from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError, signing_key_id
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
 # For readers too, as Kafka Streams writes what they decrypt to its internal topics.
 _GUARD = {"interceptor.classes": "strongbox.messages.PlaintextGuard"}

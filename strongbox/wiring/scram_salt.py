@@ -16,7 +16,7 @@ from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.pki import trust_anchor
+from strongbox.pki import trust_anchor
 
 
 def _locate_anchor(cluster: Cluster) -> Path:

@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
-from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import ZookeeperHost, ZookeeperLayout

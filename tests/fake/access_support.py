@@ -1,6 +1,6 @@
 """Recorded replies about topics, ACLs and quotas, for several test files."""
 
-from strongbox.operator_io._change import Change, list_unmarked_lines
+from strongbox.operator_io.change import Change, list_unmarked_lines
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.reconcile import AccessListing
 from strongbox.services.host.own_broker import BrokerReport, BrokerState

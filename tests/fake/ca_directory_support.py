@@ -4,10 +4,10 @@
 DEPLOY = """
 from pyinfra import state
 from strongbox.engine.run_options import RunOptions
-from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
 settings = TlsSettings.load({{"tls_ca_dir": {ca!r}}})

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.roles.connectors.host.reconcile import ConnectorDiff
 from tests.support.hosts import call_replies
 from tests.unit.tls_support import canary

@@ -22,21 +22,21 @@ from pyinfra.api import Config, arguments, connectors
 
 import strongbox.cli
 from strongbox import deploys, version
-from strongbox.cli import status_query
 from strongbox.engine import bundler
 from strongbox.engine.call_codec import get_reply_adapter
 from strongbox.engine.settings import SettingsError
+from strongbox.engine.ssh import config as ssh_config
 from strongbox.inventory import secret_files
 from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.loader import read_cluster
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.ebs import aws_client
 from strongbox.roles.redaction import redactor_sources
 from strongbox.roles.redaction.rules import redact_log_text
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.runtime.process_secrets import exit_forked_process
-from strongbox.runtime.ssh import config as ssh_config
 from strongbox.services import lifecycle
 from strongbox.wiring import shared_role_inputs
+from strongbox.workflows.status import observation
 from tests.unit.tls_support import FastAge, make_authority
 
 PACKAGE = Path(strongbox.__file__).parent
@@ -80,7 +80,7 @@ def serve():
             os.chdir(run["cwd"])
             # Recorded hosts never change their answer, but a lab's replicas need time to catch up.
             if "STRONGBOX_LAB" not in run["variables"]:
-                lifecycle.SETTLES_S = status_query.RELOAD_S = 0
+                lifecycle.SETTLES_S = observation.RELOAD_S = 0
             else:  # hosts record the version, so it must match that of runs that are not forked
                 version.get_running_version.cache_clear()
             words = run["words"]

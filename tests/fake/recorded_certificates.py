@@ -10,17 +10,17 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.pki import keystores, private_keys, trust_anchor
+from strongbox.pki.anchor_conversions import Conversions
+from strongbox.pki.certificate_profiles import CaName, IssuedLeaf, client, operator
+from strongbox.pki.cluster_cas import ClusterCas, load_cluster_cas
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport, StoreReport
 from strongbox.roles.tls.host.openssl_calls import HandshakeReport
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.pki import keystores, private_keys, trust_anchor
-from strongbox.roles.tls.pki.anchor_conversions import Conversions
-from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, client, operator
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas, load_cluster_cas
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.wiring.host_context import build_rotation_hosts

@@ -3,10 +3,10 @@
 from dataclasses import replace
 from functools import partial
 
+from strongbox.pki import cluster_cas, keystores, private_keys
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.tls.facts import ObservedHostStores, PortHandshake
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import cluster_cas, keystores, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.rotation.deploy import run_on_operator_machine
 from strongbox.services.host.service_state import ServiceState
 from tests.fake.recorded_certificates import NOW, Recorded

@@ -21,7 +21,7 @@ from strongbox.roles.kafka.host.partition_state import ReportedCluster, Reported
 from strongbox.roles.kafka.host.resync_disk_space import ResyncEstimate
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
-from strongbox.services.host._resources import Resources
+from strongbox.services.host.resources import Resources
 from strongbox.wiring import get_host_context
 from tests.support.hosts.call_replies import answer, problem
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine._call_format import NEW_HOST
-from strongbox.operator_io._change import Change
+from strongbox.engine.call_format import NEW_HOST
+from strongbox.operator_io.change import Change
 from tests.fake.access_support import LIST, NOTHING, OUTDATED, answer, set_replies
 from tests.fake.audit_support import found, page
 from tests.fake.conftest import ended

@@ -20,7 +20,7 @@ from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.engine.operations import report_change
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 
 @operation()
 def delete():

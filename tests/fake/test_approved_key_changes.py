@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.call_format import NEW_HOST
 from tests.fake.destructive_support import DestructiveSite
 from tests.fake.unapproved_support import READING_SCRIPTS, select_changing
 

@@ -6,8 +6,8 @@ import pyrage
 import pytest
 from cryptography import x509
 
-from strongbox.roles.tls.pki import ca_lifecycle, name_constraints
-from strongbox.roles.tls.pki import certificate_profiles as profiles
+from strongbox.pki import ca_lifecycle, name_constraints
+from strongbox.pki import certificate_profiles as profiles
 from tests.fake.ca_directory_support import DEPLOY, SITE
 from tests.fake.conftest import ended, forked_run
 from tests.support.pki.company_ca import ISSUING

@@ -11,9 +11,9 @@ import pyrage
 import pytest
 from cryptography import x509
 
-from strongbox.roles.tls.pki import anchor_conversions, ca_lifecycle, keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaMissingError, RotationStage
+from strongbox.pki import anchor_conversions, ca_lifecycle, keystores
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaMissingError, RotationStage
 from tests.fake.ca_directory_support import ANNOUNCE, DEPLOY, SITE
 from tests.fake.conftest import ended, forked_run
 from tests.support.pki import signing_ca
@@ -129,7 +129,7 @@ def test_ca_planted_between_planning_and_execution_is_refused(host):
     host.run(0, passphrase=WORDS)
     steps = f"""
 from pathlib import Path
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.operations import write_key_and_trust_stores
 from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions

@@ -5,15 +5,15 @@ import shutil
 
 import pytest
 
-from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
-from strongbox.roles.tls.key_services.settings import get_key_service_client
+from strongbox.pki.key_services.settings import get_key_service_client
+from strongbox.pki.key_services.settings_model import KeyServiceSettings
 from tests.fake.ca_directory_support import ANNOUNCE, DEPLOY, SITE
 from tests.fake.conftest import ended, forked_run
 from tests.support.key_services import softhsm, vault
 from tests.unit.ca_directory import WORDS, snapshot
 
 INIT = """
-from strongbox.roles.tls.pki import ca_lifecycle
+from strongbox.pki import ca_lifecycle
 from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 
@@ -33,7 +33,7 @@ ROTATE = (
     ANNOUNCE.partition("settings = ")[0]
     + """
 from types import SimpleNamespace
-from strongbox.roles.tls.rotation.plan import RotationStep
+from strongbox.roles.tls.rotation.ca_plan import RotationStep
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_again_after_minutes": 0})
 service = lambda _: SimpleNamespace(has_current_keystores=True)

@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 
 from strongbox.engine.host.probe_dispatcher import END
+from strongbox.pki import keystores
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.issued_client_certs import IssuedRecordError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.plan import revocation_acls
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.issued_client_certs import IssuedRecordError
 from strongbox.roles.tls.rotation.participants import load_cas_and_clients
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from tests.fake.conftest import ended

@@ -11,8 +11,8 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from strongbox.cli.new_project import new
-from strongbox.project.pipelines import PIPELINES
+from strongbox.cli.new import new
+from strongbox.workflows.new.pipelines import PIPELINES
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.support.execution.thorough import takes_long

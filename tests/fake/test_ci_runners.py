@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.project.pipelines import PIPELINES, write_pipeline
+from strongbox.workflows.new.pipelines import PIPELINES, write_pipeline
 from tests.support.execution.ci_service import TOKEN, CiService, git, serve
 from tests.support.execution.speed import until
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from strongbox.roles.tls.pki.trust_anchor import list_required_entries
+from strongbox.pki.trust_anchor import list_required_entries
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.ca_directory import directory_of

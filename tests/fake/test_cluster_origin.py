@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from strongbox.roles.tls.pki import keystores, trust_anchor
+from strongbox.pki import keystores, trust_anchor
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
 from tests.fake.revocations_support import JOINS
@@ -82,7 +82,7 @@ def test_takeover_deletes_only_its_own_record(run, recorded):
     recorded.inventory.everywhere(kafka_joins=JOINS)
     steps = (  # without `begin_deploy`, which asks the brokers for the takeover's phase
         "from pyinfra import state\n"
-        "from strongbox.wiring._readiness._cluster_origin import plan_origin_update\n"
+        "from strongbox.wiring.cluster_origin import plan_origin_update\n"
         "plan_origin_update(state.strongbox_cluster)\nserver.shell('true')"
     )
     result, found = run(FIRST, steps=steps)

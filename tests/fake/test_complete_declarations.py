@@ -142,8 +142,8 @@ def check_drift(monkeypatch, **results):
         plan = [{"name": f"step of {name}", "hosts_with_change": ["kafka1"] * has_change}]
         return code, str({"plan": plan}).replace("'", '"'), ""
 
-    monkeypatch.setattr("strongbox.cli.drift_check.read_cluster", lambda _: cluster())
-    monkeypatch.setattr("strongbox.cli.drift_check._run_pyinfra", run_pyinfra)
+    monkeypatch.setattr("strongbox.workflows.drift.read_cluster", lambda _: cluster())
+    monkeypatch.setattr("strongbox.workflows.drift._run_pyinfra", run_pyinfra)
     return CliRunner().invoke(main, ["drift", "-i", "inventory.py"])
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.pki.cluster_cas import RotationStage
 from tests.fake.conftest import ended
 from tests.fake.rotation_support import Replaced
 from tests.unit.tls_support import CLUSTER
@@ -17,7 +17,7 @@ from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
 from strongbox.engine.operations import fail_operation
 from strongbox.engine.run_session import connect_and_lock_hosts
-from strongbox.roles.tls.pki import cluster_cas, ca_lifecycle
+from strongbox.pki import cluster_cas, ca_lifecycle
 from strongbox.roles.tls.rotation.operations import run_on_operator_machine
 
 folder = Path(os.environ["FOLDER"])

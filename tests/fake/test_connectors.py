@@ -5,10 +5,10 @@ import json
 import pytest
 from pyrage import x25519
 
+from strongbox.pki import trust_anchor
+from strongbox.pki.producer_public_keys import signing_key_id
 from strongbox.roles.connectors.host.reconcile import ConnectorSummary
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import trust_anchor
-from strongbox.roles.tls.pki.producer_public_keys import signing_key_id
 from tests.fake.conftest import ended
 from tests.fake.connectors_support import CONNECTORS, SHOP, answer, replies
 from tests.fake.connectors_support import workers as workers

@@ -4,7 +4,7 @@ import tarfile
 
 import pytest
 
-from strongbox import project
+from strongbox.workflows import new as project
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.fake.inventory_support import controllers
 from tests.fake.recorded_certificates import Recorded

@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 import pytest
 
-from strongbox.engine._approval import compute_token
-from strongbox.engine._call_format import NEW_HOST
-from strongbox.operator_io._change import Change
+from strongbox.engine.approval import compute_token
+from strongbox.engine.call_format import NEW_HOST
+from strongbox.operator_io.change import Change
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.connectors_support import workers
 from tests.fake.destructive_support import DestructiveSite

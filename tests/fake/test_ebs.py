@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks

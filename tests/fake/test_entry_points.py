@@ -15,19 +15,19 @@ import paramiko
 import pytest
 
 from strongbox import entry_points
-from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.entry_points.host import service_probe
 from strongbox.entry_points.host.private_files import FileScan
 from strongbox.entry_points.host.service_probe import ObservedFolder, ObservedService, Protection
 from strongbox.entry_points.service import NO_JVM_DUMPS
+from strongbox.pki import revoked_hosts
 from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import revoked_hosts
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.luks2_header import LuksHeader

@@ -6,12 +6,12 @@ import time
 
 import pytest
 
+from strongbox.pki import revoked_certificates
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.revoked_hosts import NO_SERIAL, list_own_subjects
 from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import revoked_certificates
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.pki.revoked_hosts import NO_SERIAL, list_own_subjects
-from strongbox.wiring.prechecks import _deployed_commit
+from strongbox.wiring.prechecks import deployed_commit
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.recorded_certificates import NOW
 from tests.fake.rotation_support import Replaced
@@ -92,7 +92,7 @@ def test_newer_commit_stops_what_is_not_routine(site, deploy, setting):
 
 
 def test_record_of_an_earlier_releases_timer_locks_nobody_out(site):
-    head = vars(_deployed_commit._inspect_folder(site.folder).head)
+    head = vars(deployed_commit._inspect_folder(site.folder).head)
     site.has_record({key: head[key] for key in NEWER} | {"edited_in": "d" * 16})
     ended(site.run("rotate_certs", "--data", "rotate=leaf"), 0, "may have settings")
 

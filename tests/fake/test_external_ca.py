@@ -20,13 +20,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from strongbox.roles.tls.pki import (
-    ca_lifecycle,
-    keystores,
-    private_keys,
-    trust_anchor,
-    trusted_csrs,
-)
+from strongbox.pki import ca_lifecycle, keystores, private_keys, trust_anchor, trusted_csrs
 from tests.fake.conftest import forked_run
 from tests.support.execution.thorough import takes_long
 from tests.support.pki import signing_ca
@@ -44,13 +38,13 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 DEPLOY = """
 from pyinfra import state
 from strongbox.engine.run_options import RunOptions
-from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores, clean_up_stores_and_check_csrs
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.operations import write_key_and_trust_stores
 from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.settings import TlsSettings
 
 state.strongbox_options = RunOptions(dry={dry})
 spec = certificate_profiles.broker_client_listener(

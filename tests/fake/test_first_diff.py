@@ -6,7 +6,7 @@ import tarfile
 
 import pytest
 
-from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.call_format import NEW_HOST
 from strongbox.engine.host.probe_dispatcher import END
 from tests.fake.conftest import ended
 

@@ -14,8 +14,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, private_keys
-from strongbox.roles.tls.pki.private_keys import KeyType, spki_sha256
+from strongbox.pki import ca_lifecycle, keystores, private_keys
+from strongbox.pki.private_keys import KeyType, spki_sha256
 from tests.fake.conftest import ended, forked_run
 from tests.support.leaks.root_disk_search import search
 from tests.unit.ca_directory import PASSPHRASE, WORDS, snapshot
@@ -30,11 +30,11 @@ from pyinfra import host as local, state
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import RunOptions
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
-from strongbox.roles.tls.pki import certificate_profiles as profiles
+from strongbox.pki import certificate_profiles as profiles
 from strongbox.roles.tls.rotation import deploy, expiry_recovery
 from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.services.host.service_state import ServiceState
 

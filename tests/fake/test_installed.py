@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox import project as project_folder
 from strongbox.cli import main
 from strongbox.roles.connectors.plugins import EncryptionConverter
+from strongbox.workflows import new as project_folder
 from tests.fake.conftest import PROJECT
 from tests.support.execution.thorough import takes_long
 from tests.support.releases.installed_package import Repository, environment, install

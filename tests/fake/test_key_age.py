@@ -8,15 +8,15 @@ from pyrage import x25519
 
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.inventory.cluster import build_cluster
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import encode_pem_keystore
+from strongbox.pki.producer_public_keys import read_signing_key_dates
 from strongbox.roles.connectors.host import secret_files
-from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import encode_pem_keystore
-from strongbox.roles.tls.pki.producer_public_keys import read_signing_key_dates
 from strongbox.wiring import get_host_context
-from strongbox.wiring.role_assets import ASSET_SOURCES
-from strongbox.wiring.verification_inputs import build_expected_hosts
+from strongbox.workflows.verify.model import CheckOutcome
+from strongbox.workflows.verify.role_assets import ASSET_SOURCES
+from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 from tests.fake.conftest import ended
 from tests.fake.connectors_support import CONNECTORS, SHOP, answer, replies
 from tests.fake.connectors_support import workers as workers

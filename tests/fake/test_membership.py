@@ -7,9 +7,9 @@ import pytest
 
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
-from strongbox.wiring.prechecks import _deployed_commit
+from strongbox.wiring.prechecks import deployed_commit
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.inventory_support import controllers
 from tests.fake.recorded_certificates import NOW
@@ -28,9 +28,9 @@ _REVOKES = f"revoke the certificates of the removed host {_FOURTH}"
 _SITE = """
 from pyinfra import host
 from strongbox.deploys import site  # the run counts as that deploy
-from strongbox.runtime._membership_steps import check_members_for_site
+from strongbox.runtime.membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.runtime.former_host_revocation import revoke_former_certificates
+from strongbox.workflows.revoke.former_hosts import revoke_former_certificates
 from strongbox.wiring import get_host_context
 
 check_members_for_site(cluster := begin_deploy())
@@ -327,7 +327,7 @@ def test_status_of_an_outdated_clone_names_the_removal_once(cluster, pyinfra, tm
     cluster.inventory.write(tmp_path)
     git(tmp_path, "init")
     commit_all(tmp_path)
-    record = vars(_deployed_commit._inspect_folder(tmp_path).head) | {"edited_in": "d" * 16}
+    record = vars(deployed_commit._inspect_folder(tmp_path).head) | {"edited_in": "d" * 16}
     cluster.differences["kafka1"]["record"] = record
 
     def read_status():

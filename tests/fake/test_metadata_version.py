@@ -11,7 +11,7 @@ _PRECHECK = """\
 from pyinfra import host
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.wiring import get_host_context
-from strongbox.wiring.prechecks._metadata_version_precheck import (
+from strongbox.wiring.prechecks.metadata_version_precheck import (
     refuse_archives_below_metadata_version,
 )
 

@@ -20,13 +20,13 @@ import paramiko
 import pytest
 from pyrage import x25519
 
-from strongbox.project.host_survey import SURVEY_SCRIPT, parse_survey
-from strongbox.project.kafka_archive import (
+from strongbox.system.archive_spec import Archive
+from strongbox.workflows.new.host_survey import SURVEY_SCRIPT, parse_survey
+from strongbox.workflows.new.kafka_archive import (
     _ZOOKEEPER_VERSION,
     ArchiveSource,
     _advise_root_certificates,
 )
-from strongbox.system.archive_spec import Archive
 from tests.fake.conftest import PROJECT, ended, fork_on_terminal, forked_run
 from tests.support.execution.terminal import converse
 
@@ -458,7 +458,10 @@ def test_given_name_and_address_are_declared_with_a_warning_until_they_resolve(o
 def test_default_kafka_archive_has_a_digest_and_matches_the_example_settings():
     source = ArchiveSource.choose(None, None)
     assert len(source.sha512) == 128
-    assert f"dist/{source.name}" in (PROJECT / "strongbox/project/group_data/onprem.py").read_text()
+    assert (
+        f"dist/{source.name}"
+        in (PROJECT / "strongbox/workflows/new/group_data/onprem.py").read_text()
+    )
 
 
 def test_new_with_hosts_keeps_secrets_out_of_git_beside_an_existing_gitignore(operator):

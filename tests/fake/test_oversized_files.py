@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from strongbox import project
-from strongbox.project import declaration
-from strongbox.roles.custody import age_identity
+from strongbox.custody import age_identity
+from strongbox.workflows import new
+from strongbox.workflows.new import declaration
 from tests.fake.conftest import ended
 from tests.unit.roles.audit.events_support import FILE
 
@@ -20,7 +20,7 @@ LISTENERS = {"COMPANY": {"port": 9095, "issuers": "input", "applications": {"a":
 @pytest.fixture
 def folder(tmp_path):
     files = declaration.render_host_files("payments", declaration.make_example_hosts(1))
-    project.write(folder := tmp_path / "payments", "premises", files)
+    new.write(folder := tmp_path / "payments", "premises", files)
     declare(folder, custody_recipients=[age_identity.create_age_identity(tmp_path / "id.age")])
     return folder
 

@@ -13,23 +13,26 @@ from pathlib import Path
 
 import pytest
 
-from strongbox import project
 from strongbox.cli.readiness import render_settings_table
 from strongbox.compliance.cryptoperiods import today_utc
-from strongbox.project import declaration
-from strongbox.roles.custody import age_identity, header_backup_list, recovery_drill_log
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
-from strongbox.roles.tls.pki import trust_anchor
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
+from strongbox.custody import age_identity, header_backup_list, recovery_drill_log
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
+from strongbox.custody.settings import CustodySettings
+from strongbox.pki import trust_anchor
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage, load_cluster_cas
+from strongbox.pki.key_services.ca_key_reference import KeyReference
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.token import Purpose, Token
-from strongbox.wiring._readiness.readiness import list_all_questions, list_recommended_settings
+from strongbox.workflows import new as project
+from strongbox.workflows.new import declaration
+from strongbox.workflows.readiness.missing_items import (
+    list_all_questions,
+    list_recommended_settings,
+)
 from tests.fake.conftest import ended, forked_run
 from tests.support.key_services import vault
 from tests.unit.ca_directory import plant

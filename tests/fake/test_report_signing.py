@@ -11,10 +11,13 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.evidence.report import store_report
-from strongbox.roles.evidence.report_signing import ReportSigning, SigningError
-from strongbox.roles.evidence.stored_report_reader import find_previous_report, load_stored_reports
-from strongbox.wiring._readiness import _signers
+from strongbox.compliance.report_signing import ReportSigning, SigningError
+from strongbox.workflows.readiness import report_signers
+from strongbox.workflows.verify.report import store_report
+from strongbox.workflows.verify.stored_report_reader import (
+    find_previous_report,
+    load_stored_reports,
+)
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.unit.roles.evidence.report_support import FOUND, NOW, report
 
@@ -79,7 +82,7 @@ def test_documented_commands_verify_a_signed_report_and_reject_an_edited_one(rep
 
 def test_documented_commands_accept_any_listed_name_but_no_other_key(tmp_path, signing):
     other = ReportSigning(str(tmp_path / "keys/other"), str(tmp_path / "other_signers"))
-    assert shell("\n".join(_signers.list_setup_commands(other, other.key)), tmp_path) == 0
+    assert shell("\n".join(report_signers.list_setup_commands(other, other.key)), tmp_path) == 0
     stored = store(tmp_path / "evidence", 0, other)  # set up as `strongbox readiness` says
     assert shell(VERIFY, stored, SIGNERS=other.signers) == 0
     assert shell(VERIFY, stored, SIGNERS=signing.signers) != 0

@@ -6,11 +6,11 @@ import re
 import pytest
 
 from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import revocation_acls
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.services.broker_confirmation import describe_unconfirmed_brokers
 from strongbox.services.host.own_broker import BrokerReport, BrokerState
 from tests.fake import access_support
@@ -233,7 +233,7 @@ def test_revocation_result_names_a_skipped_broker_by_its_address(inventory, pyin
     kafka_has(inventory, DENIED)
     inventory.everywhere(skip_hosts=["@fake/kafka3"])
     script = (
-        "import sys; from strongbox.cli.principal_revocation import revoke_principal; "
+        "import sys; from strongbox.workflows.revoke.principals import revoke_principal; "
         "print(*revoke_principal(sys.argv[1], 'billing', False, False).silent_brokers)"
     )
     ended(pyinfra(inventory, before=("-c", script)), 0, KAFKA3)

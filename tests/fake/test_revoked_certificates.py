@@ -8,15 +8,15 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.inventory.cluster import build_cluster
+from strongbox.pki import issued_client_certs, revoked_certificates
+from strongbox.pki.certificate_profiles import CaName, client, issue_leaf_for_key
+from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.private_keys import spki_sha256
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.certificates_in_use import judge_certificates_in_use
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import HostRevocations
-from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
-from strongbox.roles.tls.pki.certificate_profiles import CaName, client, issue_leaf_for_key
-from strongbox.roles.tls.pki.client_keys import ClientKeys
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.pki.private_keys import spki_sha256
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.revocation_plan import plan_revocations
 from strongbox.roles.tls.rotation import operations
 from strongbox.roles.tls.rotation.deploy import advance_cas_and_update_anchor, check_old_cas_unused

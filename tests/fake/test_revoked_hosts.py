@@ -9,18 +9,14 @@ import pytest
 
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
+from strongbox.pki import certified_hosts, revoked_certificates, revoked_hosts
+from strongbox.pki.revoked_certificates import is_certificate_revoked
+from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
-from strongbox.roles.tls.pki import (
-    certified_hosts,
-    revoked_certificates,
-    revoked_hosts,
-)
-from strongbox.roles.tls.pki.revoked_certificates import is_certificate_revoked
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.wiring import former_hosts
 from tests.fake.conftest import ended
 from tests.fake.inventory_support import controllers
@@ -398,7 +394,7 @@ def test_first_run_after_an_upgrade_also_lists_the_hosts_that_it_leaves_out(clus
 
 _MEMBERSHIP = """
 from pyinfra.operations import server
-from strongbox.runtime._membership_steps import check_members_for_site
+from strongbox.runtime.membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 
 check_members_for_site(begin_deploy())

@@ -14,15 +14,15 @@ from pyinfra.context import ctx_state
 
 from strongbox.engine.run_options import RunOptions
 from strongbox.engine.settings import SettingsError
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaError, RotationStage
 from strongbox.roles.tls.keystore_planning import CertificateError
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaError, RotationStage
 from strongbox.roles.tls.rotation import deploy, expiry_recovery, operations, plan_table
+from strongbox.roles.tls.rotation.ca_plan import SIEM, CaRotationForecast, RotationStep
 from strongbox.roles.tls.rotation.deploy import (
     advance_cas_and_update_anchor,
     check_old_cas_unused,
 )
-from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.services.host.service_state import ServiceState
 from tests.fake.rotation_support import Replaced

@@ -7,7 +7,7 @@ from base64 import urlsafe_b64encode
 
 import pytest
 
-from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.call_format import NEW_HOST
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.inventory.service_catalog import UNITS
@@ -33,7 +33,7 @@ departed_services.remove_departed_services(here)
 PHASE = """\
 from types import SimpleNamespace
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
-from strongbox.wiring._phases import migration_status
+from strongbox.wiring.phases import migration_status
 
 FILES = {
     "server.properties": {"zookeeper.connect": "kafka1:2182"},

@@ -12,28 +12,23 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.cli import status_notes
+from strongbox.custody.recovery_drill_log import record_drill_date
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import certified_hosts, issued_client_certs, revoked_certificates, revoked_hosts
+from strongbox.pki.cluster_cas import RotationStage
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.host.controller_probes import ObservedController
-from strongbox.roles.custody.recovery_drill_log import record_drill_date
 from strongbox.roles.hardening.files import NEEDRESTART
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import (
-    certified_hosts,
-    issued_client_certs,
-    revoked_certificates,
-    revoked_hosts,
-)
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedVolumes
 from strongbox.roles.volumes.names import luks_uuid
 from strongbox.wiring import get_host_context
 from strongbox.wiring.missed_work import list_expected_files
+from strongbox.workflows.status import pending_work
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.fake.recorded_certificates import FAKE_KEYS, NOW
 from tests.fake.status_support import HealthyHosts
@@ -430,7 +425,7 @@ def test_erasure_record_is_noted_until_the_printed_command_signs_it(hosts, statu
 
 def _find_work_in_folder(hosts):
     cluster = build_cluster(hosts._declared(), FAKE_KEYS)
-    return status_notes.find_work_in_folder(cluster, hosts.authorities, {})
+    return pending_work.find_work_in_folder(cluster, hosts.authorities, {})
 
 
 def test_host_that_a_key_test_has_skipped_is_noted_until_it_is_tested(hosts, tmp_path):
@@ -471,7 +466,7 @@ def test_metadata_version_is_noted_once_all_hosts_have_the_new_release():
     def find(level, **kafka1):
         seen = ObservedController(quorum=ObservedQuorum(1, [], [], level=level, newest=33))
         states = table.observe({"kafka1": kafka1}).hosts
-        return status_notes.find_unfinalised_upgrade(states, [seen])
+        return pending_work.find_unfinalised_upgrade(states, [seen])
 
     (note,) = find(21)
     assert "sudo kafka-cli features upgrade --release-version" in note

@@ -5,7 +5,7 @@ Each deploy is given work to do, and must get as far as its plan.
 
 import pytest
 
-from strongbox.engine._call_format import NEW_HOST
+from strongbox.engine.call_format import NEW_HOST
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.connectors_support import workers
 from tests.fake.unapproved_support import READING_SCRIPTS, Site, select_changing

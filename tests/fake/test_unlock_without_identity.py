@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.custody.age import compute_recipients_digest
+from strongbox.custody.age_identity import create_age_identity
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.roles.custody.age import compute_recipients_digest
-from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from tests.fake.conftest import ended
 from tests.fake.unlock_support import STOPPED

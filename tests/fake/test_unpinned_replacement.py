@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.roles.custody.age_identity import create_age_identity
+from strongbox.custody.age_identity import create_age_identity
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer
@@ -15,7 +15,7 @@ _STEP = f"""\
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 from strongbox.engine import host_enrollment
-from strongbox.roles.custody.protocol import KeyContext
+from strongbox.custody.protocol import KeyContext
 from strongbox.roles.volumes import deploy
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.wiring import get_host_context

@@ -2,8 +2,8 @@
 
 import pytest
 
+from strongbox.pki.cluster_cas import CaMissingError, load_cluster_cas
 from strongbox.roles.tls.crypto_assets import list_ca_inventory_entries
-from strongbox.roles.tls.pki.cluster_cas import CaMissingError, load_cluster_cas
 from tests.fake.conftest import ended
 from tests.fake.inventory_support import controllers
 from tests.fake.recorded_certificates import Recorded

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from strongbox import project
+from strongbox.workflows import new
 from tests.fake.conftest import ended
 from tests.fake.revocations_support import REVOKE, kafka_has
 from tests.fake.software_support import INSTALL
@@ -96,7 +96,7 @@ def test_deploy_that_may_install_is_refused_without_the_archive(fresh, pyinfra, 
 
 def test_a_new_folder_commits_digests_but_no_archives(tmp_path):
     folder = tmp_path / "payments"
-    project.write(folder, "premises")
+    new.write(folder, "premises")
     (folder / "dist").mkdir()
     for name in (NAME, f"{NAME}.sha512"):
         (folder / "dist" / name).touch()

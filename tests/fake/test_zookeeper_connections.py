@@ -4,9 +4,9 @@ import time
 
 import pytest
 
+from strongbox.pki import revoked_hosts, trust_anchor
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import revoked_hosts, trust_anchor
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.rotation.participants import replaces_compromised_zookeeper_ca
 from tests.fake.batches_support import cluster
 from tests.fake.conftest import ended

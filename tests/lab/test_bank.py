@@ -14,8 +14,8 @@ from collections.abc import Iterator
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
+from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.roles.access import revocation_list
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from tests.support.cluster.bank import APPLICATIONS, DEAD_LETTERS, OIDC_PORT, Bank, declared
 from tests.support.cluster.lab_cluster import SITE, Cluster
 from tests.support.cluster.run_results import changed, failure_output

@@ -12,7 +12,7 @@ import pytest
 from lab import classes, network
 from lab.dist.__main__ import KAFKA_4
 from lab.state import USER
-from strongbox.roles.custody import age_identity
+from strongbox.custody import age_identity
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.ci_service import TOKEN, CiService, git, serve

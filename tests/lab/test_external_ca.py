@@ -12,13 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.tls.pki import (
-    certificate_profiles,
-    issued_client_certs,
-    keystores,
-    private_keys,
-)
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.pki import certificate_profiles, issued_client_certs, keystores, private_keys
+from strongbox.pki.private_keys import KeyType
 from tests.support.clients.refused_connections import attempt, probe
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import changed, failure_output, nothing_lost

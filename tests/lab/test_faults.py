@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from lab.state import PROJECT
-from strongbox.roles.tls.pki import ca_lifecycle
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from strongbox.pki import ca_lifecycle
+from strongbox.pki.ca_passphrase import Passphrase
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster, Running
 from tests.support.cluster.run_results import changed, failure_output, serves
 from tests.support.cluster.topologies import ZOOKEEPER, on

@@ -9,10 +9,10 @@ from contextlib import suppress
 import pyrage
 import pytest
 
-from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles, cluster_cas, keystores
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring
+from strongbox.pki import ca_lifecycle, certificate_profiles, cluster_cas, keystores
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaKeyring
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import lab_beside, provisioned

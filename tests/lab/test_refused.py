@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.tls.pki import ca_passphrase, certificate_profiles, cluster_cas
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring
-from strongbox.roles.tls.pki.private_keys import private_key_to_pem
+from strongbox.pki import ca_passphrase, certificate_profiles, cluster_cas
+from strongbox.pki.cluster_cas import CaKeyring
+from strongbox.pki.private_keys import private_key_to_pem
 from tests.support.clients.refused_connections import PROTOCOLS, attempt, probe
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki.certificate_profiles import CaName
 from tests.support.clients import handshakes
 from tests.support.clients.refused_connections import attempt, probe
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster

@@ -11,7 +11,7 @@ import pytest
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_4, KAFKA_4_PREVIOUS
-from strongbox.cli.mirror_setup import MIRROR_ACLS
+from strongbox.cli.mirror import MIRROR_ACLS
 from tests.scenarios.long.release_support import restart_under_load
 from tests.scenarios.scenario_support import ACCESS, LEDGER, Scenario
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki.certificate_profiles import CaName
 from tests.support.clients import handshakes
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import failure_output, nothing_lost, serves

@@ -18,13 +18,8 @@ import pytest
 from cryptography import x509
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from strongbox.roles.audit.host import search
-from strongbox.roles.kafka import supported_releases
-from strongbox.roles.redaction.redactor_sources import Redactor
-from strongbox.roles.redaction.rules import load_redaction_rules
-from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import (
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import (
     StorePaths,
     StoreType,
     build_store_paths,
@@ -34,6 +29,11 @@ from strongbox.roles.tls.pki.keystores import (
     encode_pkcs12_truststore,
     generate_store_password,
 )
+from strongbox.roles.audit.host import search
+from strongbox.roles.kafka import supported_releases
+from strongbox.roles.redaction.redactor_sources import Redactor
+from strongbox.roles.redaction.rules import load_redaction_rules
+from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.services.log4j_redaction import RedactedLogConfig
 from tests.machine.software import compiled, jars
 from tests.support.execution.speed import HANGS_S, JAVA, until

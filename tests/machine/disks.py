@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from inspect import getfile, unwrap
 from pathlib import Path
 
-from strongbox.engine._call_format import HostCallError
 from strongbox.engine.bundler import bundle_program
+from strongbox.engine.call_format import HostCallError
 from tests.support.hosts.call_replies import call_locally
 
 MIB = 1 << 20

@@ -31,6 +31,8 @@ from confluent_kafka.admin import (
 from lab.dist.__main__ import KAFKA_4, Release
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import CommonSettings
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki.keystores import StorePaths, StoreType, build_store_paths
 from strongbox.protocol.any_server_query import ServerConnection, query_any_server
 from strongbox.roles.access.encryption_rules import build_encryption_rule
 from strongbox.roles.access.host.reconcile import reconcile_access
@@ -45,8 +47,6 @@ from strongbox.roles.moves import plan as move_plan
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki.keystores import StorePaths, StoreType, build_store_paths
 from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
 from tests.machine.access_support import NAME, stored
 from tests.machine.conftest import free_ports

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.ciphers import Cipher
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import XTS
 
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.host.block_device import LUKS_DATA_OFFSET
 from strongbox.roles.volumes.keys.plan import Purpose

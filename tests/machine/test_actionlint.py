@@ -6,8 +6,8 @@ import subprocess
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.new_project import new
-from strongbox.project.pipelines import PIPELINES
+from strongbox.cli.new import new
+from strongbox.workflows.new.pipelines import PIPELINES
 from tests.support.execution import conda_forge
 from tests.support.execution.thorough import takes_long
 

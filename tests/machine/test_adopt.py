@@ -6,11 +6,14 @@ from click.testing import CliRunner
 from confluent_kafka.admin import NewTopic
 
 from strongbox.cli import main
-from strongbox.cli.adopt_compatibility import _describe_old_properties, derive_new_broker_settings
-from strongbox.cli.adopt_query import inspect_existing_cluster
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.kafka.host.old_authorizer_probe import probe_old_authorizer
+from strongbox.workflows.adopt.compatibility import (
+    _describe_old_properties,
+    derive_new_broker_settings,
+)
+from strongbox.workflows.adopt.existing_cluster import inspect_existing_cluster
 from tests.machine.conftest import Broker, free_ports
 from tests.support.hosts.simulated_calls import local_host
 

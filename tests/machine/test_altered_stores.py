@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import keystores
+from strongbox.pki.keystores import StoreType
 from tests.machine.access_support import NAME, libs, ours, stored, write_trust
 from tests.support.execution.speed import JAVA, until
 from tests.unit.tls_support import CLUSTER, make_cluster

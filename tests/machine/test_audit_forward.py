@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine import bundler
+from strongbox.pki import certificate_profiles, keystores
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.audit.host import siem_forwarder
-from strongbox.roles.tls.pki import certificate_profiles, keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.machine import siem
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import until

@@ -8,8 +8,8 @@ import pkcs11
 from moto.kms.models import kms_backends
 from moto.server import ThreadedMotoServer
 
-from strongbox.roles.custody import aws_kms
-from strongbox.roles.tls.key_services.settings import get_key_service_client
+from strongbox.custody import aws_kms
+from strongbox.pki.key_services.settings import get_key_service_client
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services import softhsm

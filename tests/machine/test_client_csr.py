@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AdminClient
 
+from strongbox.pki.client_csr import load_client_public_key
+from strongbox.pki.client_keys import hash_public_key
 from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, create_bundle
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
-from strongbox.roles.tls.pki.client_csr import load_client_public_key
-from strongbox.roles.tls.pki.client_keys import hash_public_key
 from tests.machine.access_support import NAME, libs, ours
 from tests.machine.revocation_support import server
 from tests.support.execution.speed import HANGS_S, JAVA

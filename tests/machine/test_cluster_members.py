@@ -4,7 +4,7 @@ from lab.dist.__main__ import KAFKA_3
 from strongbox.engine.host_calls import host_call
 from strongbox.protocol.any_server_query import ServerConnection, fetch_quorum, query_any_server
 from strongbox.roles.kafka.host.partition_state import BrokerAccess, read_broker_members
-from strongbox.wiring.cluster_members import _compare_brokers, _compare_quorum
+from strongbox.workflows.verify.cluster_members import _compare_brokers, _compare_quorum
 from tests.machine.access_support import HEAP, NAME
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until

@@ -20,6 +20,7 @@ from pyrage import x25519
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from strongbox.engine.host_calls import host_call
+from strongbox.pki.keystores import encode_pkcs12_truststore
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.audit.files import forwarder_keystore_path
 from strongbox.roles.connect.host.group_members import probe_worker_members
@@ -27,7 +28,6 @@ from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
 from strongbox.roles.connectors.plugins import EncryptionConverter
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki.keystores import encode_pkcs12_truststore
 from tests.machine.conftest import Broker
 from tests.machine.software import jars
 from tests.machine.workers import NUMBERS, OPERATORS, Worker, working

@@ -11,8 +11,7 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from strongbox.cli.mirror_progress import ClusterClient, PartitionRange, _make_connect_rest_offset
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.connectors import mirrors
@@ -29,6 +28,11 @@ from strongbox.roles.connectors.host.reconcile import (
 from strongbox.roles.connectors.host.topic_offsets import list_written_topics
 from strongbox.roles.connectors.plan import ConnectorStep, DesiredConnectors
 from strongbox.roles.connectors.settings import ConnectorsSettings
+from strongbox.workflows.mirror.progress import (
+    ClusterClient,
+    PartitionRange,
+    _make_connect_rest_offset,
+)
 from tests.machine.conftest import Broker, running
 from tests.machine.workers import HOST, Worker, working
 from tests.support.execution.speed import HANGS_S, until

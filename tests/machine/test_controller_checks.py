@@ -8,10 +8,10 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.protocol.java_properties import parse_java_properties
-from strongbox.roles.evidence import broker_checks, evaluate
-from strongbox.roles.evidence.host.collect_state import exchange_broker_frames, read_or_explain
-from strongbox.roles.evidence.model import CheckOutcome, ExpectedBroker, KeyStore
 from strongbox.roles.redaction.settings import RedactionSettings
+from strongbox.workflows.verify import broker_checks, evaluate
+from strongbox.workflows.verify.host.collect_state import exchange_broker_frames, read_or_explain
+from strongbox.workflows.verify.model import CheckOutcome, ExpectedBroker, KeyStore
 from tests.machine.access_support import NAME
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until

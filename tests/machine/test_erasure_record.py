@@ -19,8 +19,8 @@ ERASE = "deploys/erase_volumes.py"
 _KILLED = """\
 import os
 from strongbox.deploys import erase_volumes
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.evidence.report_signing import ReportSigning
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.compliance.report_signing import ReportSigning
 from strongbox.roles.volumes.erasure_log import ErasureLog
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 
@@ -30,7 +30,7 @@ erase_volumes()
 _KILLED_WHILE_SIGNING = """\
 import json, os
 from strongbox.deploys import erase_volumes
-from strongbox.roles.evidence.report_signing import ReportSigning
+from strongbox.compliance.report_signing import ReportSigning
 
 def sign_only_the_trial(self, folder, time, sign=ReportSigning.sign_folder):
     if json.loads((folder / "erasure.json").read_text())["finished"]:
@@ -175,7 +175,7 @@ def test_killed_erasure_leaves_no_backup_that_was_set_aside(controller, folder):
     aside = backups / ".unused-00000000-header-1.sealed"
     shutil.copy(backups / "header-1.sealed", aside)
     killed = _KILLED.format("key_backups._delete_partial_files")  # after the visible backups
-    (folder / "killed.py").write_text(f"from strongbox.roles.custody import key_backups\n{killed}")
+    (folder / "killed.py").write_text(f"from strongbox.custody import key_backups\n{killed}")
     controller.pyinfra(folder / "killed.py", *by_uuid(controller), status=137)
     assert aside.exists() and not [*backups.glob("[!.]*")]
 

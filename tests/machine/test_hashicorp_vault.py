@@ -15,10 +15,10 @@ PACKAGE = "vault=2.0"  # the version in docs/support-matrix.md
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 FILES = (
     "compliance/test_key_age",
-    "roles/custody/test_cli",
-    "roles/custody/test_contract",
-    "roles/custody/test_vault",
-    "roles/custody/test_vault_connection",
+    "custody/test_cli",
+    "custody/test_contract",
+    "custody/test_vault",
+    "custody/test_vault_connection",
     "roles/messages/test_policy",
     "roles/tls/test_ca_keys",
     "roles/tls/test_ca_keys_check",

@@ -10,9 +10,9 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.custody.header_backup_list import HeaderBackupList
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.header_backup_list import HeaderBackupList
-from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.host.block_device import LUKS_DATA_OFFSET
 from strongbox.roles.volumes.keys import crypto_erase, plan

@@ -11,9 +11,9 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import parse_pem_certificates
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import parse_pem_certificates
 from tests.machine.access_support import HEAP, NAME, libs, ours, stored
 from tests.machine.local_cluster_support import LocalCluster
 from tests.machine.software import hybrid_java

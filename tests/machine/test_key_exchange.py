@@ -13,8 +13,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AclBinding, AdminClient
 
 from lab.dist.__main__ import KAFKA_4
+from strongbox.pki import certificate_profiles
 from strongbox.roles.connect.files import render_worker_files
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.services.host import hybrid_support_probe
 from tests.machine.access_support import HEAP, NAME, Java, libs, ours, stored
 from tests.machine.local_cluster_support import APPLICATION, LocalCluster

@@ -14,8 +14,8 @@ from contextlib import closing
 import pytest
 
 from lab.state import PROJECT
-from strongbox.roles.evidence.host.host_state import Jar
-from strongbox.roles.evidence.library_scan import LibraryScanner
+from strongbox.workflows.verify.host.host_state import Jar
+from strongbox.workflows.verify.library_scan import LibraryScanner
 from tests.support.execution import conda_forge
 from tests.support.execution.thorough import takes_long
 

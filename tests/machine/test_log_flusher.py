@@ -13,9 +13,9 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from strongbox.roles.common._background_tasks import evaluate_tasks
-from strongbox.roles.common.host import _background_tasks
-from strongbox.roles.common.host._background_tasks import HostTasks
+from strongbox.roles.common.background_tasks import evaluate_tasks
+from strongbox.roles.common.host import background_tasks
+from strongbox.roles.common.host.background_tasks import HostTasks
 from tests.machine.access_support import HEAP
 from tests.machine.disk_failures_support import read_records
 from tests.machine.local_cluster_support import LocalCluster
@@ -74,8 +74,8 @@ class _TracedBroker:
 
     def read_task(self, name="flush"):
         """Return the task's state as the check service.tasks reads it."""
-        with patch.object(_background_tasks, "read_runtime_file", self._read_file):
-            return _background_tasks._read_thread("kafka", name)
+        with patch.object(background_tasks, "read_runtime_file", self._read_file):
+            return background_tasks._read_thread("kafka", name)
 
     def _read_file(self, _unit, name):
         return (self.folder / name).read_text()

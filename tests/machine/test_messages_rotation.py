@@ -39,8 +39,8 @@ from strongbox_messages import (
 from strongbox_messages.custody.protocol import DisabledError
 from strongbox_messages.scan import Scan
 
-from strongbox.cli import messages_disable_key, messages_key_usage
 from strongbox.cli.command_group import CliError
+from strongbox.workflows.messages import disable_key, key_usage
 from tests.machine.conftest import Broker
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
@@ -87,7 +87,7 @@ def disable(site: Applications, broker: Broker) -> Disable:
     ) -> str:
         settings, lines = site.cluster("cluster.py").message_encryption_settings, []
         try:
-            for line in messages_disable_key.disable_message_key(
+            for line in disable_key.disable_message_key(
                 settings, client, key, version, "token", erase, dry
             ):
                 lines.append(line)
@@ -159,10 +159,10 @@ def test_key_usage_is_listed_per_topic_as_text_and_json(
     vault("listed")
     send(site, broker, "listed", 2, "vault:transit/listed")
     asked = site.cluster("cluster.py").message_encryption_settings, ["listed", "none*"], CLIENT
-    topic, line, pattern = messages_key_usage.report_key_usage(*asked)
+    topic, line, pattern = key_usage.report_key_usage(*asked)
     assert (topic, pattern) == ("listed:", "none*: no topic has this prefix")
     assert line.startswith("  vault:transit/listed 1: 2 records, ")
-    (document,) = messages_key_usage.report_key_usage(*asked, as_json=True)
+    (document,) = key_usage.report_key_usage(*asked, as_json=True)
     (key,) = json.loads(document)["listed"]["keys"]
     assert (key["key"], key["version"], key["records"]) == ("vault:transit/listed", "1", 2)
 

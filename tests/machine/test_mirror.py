@@ -56,7 +56,7 @@ def say(sites, tmp_path):
             (tmp_path / name).write_text(f"bootstrap.servers = {address}\n")
         asked = {"sides": files, "topics": {"east": topics, "west": []}, "resume": resume}
         result = subprocess.run(
-            [sys.executable, "-m", "strongbox.cli.mirror_progress"],
+            [sys.executable, "-m", "strongbox.workflows.mirror.progress"],
             input=json.dumps(asked | more), capture_output=True, text=True, check=False,
         )  # fmt: skip
         assert result.returncode == bool(result.stderr), result.stderr

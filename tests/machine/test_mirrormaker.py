@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from confluent_kafka.admin import NewTopic
 
 from lab.dist.__main__ import KAFKA_4, MIRRORMAKER_4
-from strongbox.cli.mirror_progress import PartitionRange, _encode_offset_sync
+from strongbox.workflows.mirror.progress import PartitionRange, _encode_offset_sync
 from tests.machine.conftest import running
 from tests.machine.software import jars
 from tests.support.execution.speed import HANGS_S, JAVA, until

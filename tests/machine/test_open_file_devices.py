@@ -6,8 +6,8 @@ from dataclasses import asdict
 
 import pytest
 
-from strongbox.roles.evidence.file_checks import check_folders_encrypted
-from strongbox.roles.evidence.host.collect_state import inspect_process
+from strongbox.workflows.verify.file_checks import check_folders_encrypted
+from strongbox.workflows.verify.host.collect_state import inspect_process
 from tests.unit.roles.evidence.checks_support import declared, host_state, seen
 
 _OWN_MOUNTS = ("unshare", "--map-root-user", "--mount")

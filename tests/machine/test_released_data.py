@@ -11,15 +11,15 @@ import json
 import subprocess
 from pathlib import Path
 
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
+from strongbox.custody.settings import CustodySettings
 from strongbox.migrations.ca_directory import prove_unconverted_directory
 from strongbox.operator_io.secret_source import SecretSource
+from strongbox.pki import ca_passphrase, cluster_cas, issued_client_certs, keystores
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.cluster_cas import CaKeyring
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.tls.pki import ca_passphrase, cluster_cas, issued_client_certs, keystores
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.volumes import token
 from tests.machine.released_data_support import released as released
 

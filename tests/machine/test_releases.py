@@ -22,7 +22,7 @@ from strongbox.roles.kafka.settings import _CONFIG_REFUSED
 from strongbox.roles.kafka.supported_releases import KafkaRelease, detect_kafka_release
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
-from strongbox.services._broker_defaults import load_broker_defaults
+from strongbox.services.broker_defaults import load_broker_defaults
 from strongbox.services.kafka_config_validation import find_config_problem, load_config_definitions
 from strongbox.services.release_lines import LINES
 from strongbox.system.archive_spec import resolve_archive

@@ -24,9 +24,9 @@ from confluent_kafka.admin import AdminClient
 
 from lab.dist.__main__ import KAFKA_4
 from lab.state import PROJECT
+from strongbox.custody.age_identity import create_age_identity
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import make_access_change_call
-from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.wiring.access import desired_access_state
 from tests.fake.conftest import ended, forked_run
 from tests.machine.access_support import NAME

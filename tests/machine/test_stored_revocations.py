@@ -11,6 +11,9 @@ from confluent_kafka import admin
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.engine.host.path_probes import sha256_of_file
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki.external_crls import convert_listener_crls
+from strongbox.pki.revoked_hosts import NO_SERIAL
 from strongbox.protocol.any_server_query import (
     ServerConnection,
     fetch_cluster_metadata,
@@ -23,9 +26,6 @@ from strongbox.roles.access.plan import DesiredAccess, Topic
 from strongbox.roles.access.stored_revocations import encode_revocations, split_crl
 from strongbox.roles.tls.host import revocation_file
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki.external_crls import convert_listener_crls
-from strongbox.roles.tls.pki.revoked_hosts import NO_SERIAL
 from tests.machine.access_support import NAME, Java, compile_ours, stored, write_trust
 from tests.machine.conftest import free_ports
 from tests.machine.revocation_support import Broker

@@ -9,20 +9,20 @@ from pathlib import Path
 import pyrage
 import pytest
 
-from strongbox import project
 from strongbox.cli.deploy_catalog import list_packaged_deploys
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.age_identity import create_age_identity
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import CustodyError
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import create_age_identity
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import CustodyError
-from strongbox.roles.tls.pki.ca_lifecycle import create_initial_cas
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
+from strongbox.pki.ca_lifecycle import create_initial_cas
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.token import Purpose
+from strongbox.workflows import new
 from tests.fake.conftest import ended, forked_run
 from tests.machine.disks import etc_of
 from tests.machine.local_keys import formatted, local, opens
@@ -183,7 +183,7 @@ def team(tmp_path, disk, ready, monkeypatch):
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     cas = create_initial_cas(first.folder / "ca", "payments", PASSPHRASE, NOW)
     TrustedRecords.locate(cas.folder, None).mark_complete()  # as `strongbox ca init` does
-    project.write(first.folder, "premises")
+    new.write(first.folder, "premises")
     first.declare(*at_first)
     list(volume.make_executor().run_key_steps_until_done())
     first.push()

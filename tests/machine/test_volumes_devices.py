@@ -19,8 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
+from strongbox.engine.call_format import HostCallError
 from strongbox.roles.volumes.host import setup_records
 from strongbox.roles.volumes.host.volume_setup import (
     format_luks_volume,
@@ -39,6 +38,7 @@ from strongbox.roles.volumes.plan import (
     make_unfinished_volume_label,
     plan_volume,
 )
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from tests.machine.disks import MIB, Disk, MakeDisk, etc_of
 from tests.machine.volumes_devices_support import (
     CONTENT,

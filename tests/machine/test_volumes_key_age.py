@@ -12,14 +12,14 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.compliance.cryptoperiods import today_utc
-from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.custody.crypto_assets import list_wrapping_keys
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.settings import CustodySettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose
+from strongbox.workflows.verify.model import CheckOutcome
 from tests.fake.conftest import ended, forked_run
 from tests.machine.disks import etc_of
 from tests.machine.local_keys import cryptsetup, metadata, opens

@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.roles.custody import recovery_drill_log
-from strongbox.roles.custody.age_identity import create_age_identity
+from strongbox.custody import recovery_drill_log
+from strongbox.custody.age_identity import create_age_identity
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills

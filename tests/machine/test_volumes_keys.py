@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.age_identity import create_age_identity
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import create_age_identity
-from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.host import luks_keyslots
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, losses, plan
 from strongbox.roles.volumes.keys.header_restore import HeaderRemedy

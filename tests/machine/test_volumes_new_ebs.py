@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.host import setup_records
 from strongbox.roles.volumes.host.volume_setup import (
     make_filesystem_on_ebs,
@@ -20,6 +19,7 @@ from strongbox.roles.volumes.plan import (
     needs_unlocking,
     plan_volume,
 )
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from tests.machine.disks import MIB, etc_of
 from tests.machine.volumes_devices_support import (
     CONTENT,

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.custody import recovery_key_format
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import recovery_key_format
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import LUKS_DATA_OFFSET, ObservedVolumes

@@ -18,6 +18,7 @@ from confluent_kafka.admin import AdminClient
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import read_properties
 from strongbox.engine.settings import CommonSettings
+from strongbox.pki import certificate_profiles
 from strongbox.protocol import kafka_api
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
@@ -26,7 +27,6 @@ from strongbox.roles.clients.standalone.oauth import authenticate_with_token
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.layout import BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.supported_releases import KafkaRelease
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.wiring.shared_role_inputs import build_oauth_client_config
 from tests.machine.access_support import NAME, Java, Ours, run_check, stored
 from tests.machine.conftest import free_ports

@@ -10,10 +10,9 @@ import zlib
 from collections.abc import Callable
 from dataclasses import replace
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.custody.protocol import WrappedKey
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
-from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.host.block_device import ObservedDisk
 from strongbox.roles.volumes.host.volume_setup import FormatRequest, format_luks_volume
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
@@ -27,6 +26,7 @@ from strongbox.roles.volumes.plan import (
     make_unfinished_volume_label,
     plan_volume,
 )
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.settings import Volume
 from strongbox.roles.volumes.token import Token
 from tests.machine.disks import MIB, Disk, error_of

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.age_identity import create_age_identity
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from tests.fake.conftest import forked_run
 from tests.machine.disks import CHEAP_ARGON2, MakeDisk, etc_of

@@ -17,12 +17,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from strongbox.pki import certificate_profiles, keystores
+from strongbox.pki.certificate_profiles import LeafSpec
 from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.roles.tls.pki import certificate_profiles, keystores
-from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
 from tests.machine.conftest import free_ports
 from tests.machine.software import compiled
 from tests.support.execution.speed import JAVA, until

@@ -18,12 +18,12 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from lab import network
 from lab.state import PROJECT
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import keystores, private_keys
+from strongbox.pki.ca_lifecycle import build_ca_certificate
+from strongbox.pki.cluster_cas import RotationStage, load_cluster_cas
+from strongbox.pki.name_constraints import propose_name_constraints
 from strongbox.roles.tls import ca_chain
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import keystores, private_keys
-from strongbox.roles.tls.pki.ca_lifecycle import build_ca_certificate
-from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
-from strongbox.roles.tls.pki.name_constraints import propose_name_constraints
 from tests.scenarios.scenario_support import LEDGER
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.key_services import vault

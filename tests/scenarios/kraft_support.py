@@ -16,7 +16,7 @@ from tempfile import TemporaryDirectory
 from lab import network
 from lab.dist.__main__ import KAFKA_4, unpack
 from lab.state import GATEWAY
-from strongbox.roles.tls.pki import keystores
+from strongbox.pki import keystores
 from tests.machine import workers
 from tests.support.clients.refused_connections import exporter_name
 from tests.support.cluster.run_results import nothing_lost

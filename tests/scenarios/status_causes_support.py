@@ -7,9 +7,9 @@ import datetime
 import signal
 from contextlib import suppress
 
-from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.revoked_certificates import locate_revoked_certificates
+from strongbox.pki import certificate_profiles, cluster_cas, keystores
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.revoked_certificates import locate_revoked_certificates
 from strongbox.services.record_size_limit import PROPERTY
 from tests.scenarios import company_root_support as company
 from tests.scenarios import kraft_support as support

@@ -17,13 +17,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from inspect import isgeneratorfunction
 
-from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus
-from strongbox.operator_io._problem import Problem
+from strongbox.operator_io.problem import Problem
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import SITE, CertificateLocation, CertificateStatus
 from strongbox.services.host.disk_failures import DiskFailure
-from strongbox.wiring._membership import Membership, Standing
+from strongbox.wiring.membership import Membership, Standing
+from strongbox.workflows.status.findings import ClusterStatus, HostStatus, QuorumStatus
 from tests.scenarios import status_causes_support as causes
 from tests.support.execution.speed import until
 

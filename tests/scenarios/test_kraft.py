@@ -13,8 +13,8 @@ import pytest
 
 from lab import encrypted_message
 from lab.state import READER, WRITER
+from strongbox.pki import revoked_certificates
 from strongbox.roles.tls.host import revocation_file
-from strongbox.roles.tls.pki import revoked_certificates
 from tests.machine.workers import NUMBERS
 from tests.scenarios import company_root_support as company
 from tests.scenarios import kraft_support as support

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab.state import USER
-from strongbox.roles.tls.pki.certificate_profiles import find_matching_sans
+from strongbox.pki.certificate_profiles import find_matching_sans
 from tests.fake.conftest import ended
 from tests.scenarios import decommission_support as decommission
 from tests.scenarios import team_support as team

@@ -14,7 +14,7 @@ from lab import encrypted_message
 from lab.__main__ import write_key_policy
 from lab.state import READER, WRITER
 from lab.summary import summarize
-from strongbox.roles.evidence.settings import EvidenceSettings
+from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.roles.redaction.settings import RedactionSettings
 from tests.scenarios.scenario_support import ACCESS, applied_deploy
 from tests.support.clients.undeclared_acls import remove_prepared_acls

@@ -7,7 +7,7 @@ import secrets
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
+from strongbox.pki.cluster_cas import load_cluster_cas
 from tests.scenarios import company_root_support as company
 from tests.scenarios import revocation_support as revocation
 from tests.scenarios.scenario_support import ACCESS, LEDGER

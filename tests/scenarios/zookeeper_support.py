@@ -6,7 +6,7 @@ import sys
 from dataclasses import replace
 
 from lab import fetch
-from strongbox.roles.custody import age_identity
+from strongbox.custody import age_identity
 from tests.fake.conftest import ended
 from tests.scenarios.scenario_support import LEDGER
 from tests.support.releases.earlier_releases import extract_release

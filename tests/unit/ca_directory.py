@@ -14,16 +14,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from strongbox.cli.ca_chain_commands import _store_chains
 from strongbox.migrations import ca_manifests
 from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
-from strongbox.roles.tls.pki import (
-    ca_lifecycle,
-    cluster_cas,
-    private_keys,
-    trust_anchor,
-)
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki import ca_lifecycle, cluster_cas, private_keys, trust_anchor
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.cluster_cas import CaKeyring, RotationStage
+from strongbox.pki.settings import TlsSettings
 
 from .tls_support import CLUSTER, FastAge, make_authority, pem
 

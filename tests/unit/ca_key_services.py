@@ -6,12 +6,12 @@ import pytest
 
 from strongbox.migrations.ca_directory import prove_unconverted_directory
 from strongbox.operator_io.errors import OperatorError
+from strongbox.pki import ca_lifecycle, certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaKeyring, RotationStage
+from strongbox.pki.key_services.settings import get_key_service_client
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
-from strongbox.roles.tls.key_services.settings import get_key_service_client
-from strongbox.roles.tls.pki import ca_lifecycle, certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
-from strongbox.roles.tls.settings import TlsSettings
 from tests.support.key_services import softhsm, vault
 
 from .ca_directory import NOW, PASSPHRASE, as_format_5, directory_of, load
@@ -44,7 +44,7 @@ def hsm(tmp_path, monkeypatch):
 
 @pytest.fixture
 def transit(bao, tmp_path, monkeypatch):
-    monkeypatch.setattr("strongbox.roles.custody.vault.client.WAIT_S", 0)
+    monkeypatch.setattr("strongbox.custody.vault.client.WAIT_S", 0)
     bao.call("sys/mounts/transit", "DELETE")
     bao.call("sys/mounts/transit", type="transit")
     token = softhsm.secret_file(tmp_path / "token", vault.ROOT)

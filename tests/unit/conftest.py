@@ -7,7 +7,7 @@ import botocore.session
 import pytest
 from pyinfra.api import connectors
 
-from strongbox.roles.tls.pki import keystores
+from strongbox.pki import keystores
 
 # Prefer the system's Python, as hosts do. A pyenv shim takes longer than the code that it runs.
 os.environ["PATH"] = f"{os.defpath}:{os.environ['PATH']}"
@@ -55,7 +55,7 @@ def kms(credentials):
     import boto3
     from moto import mock_aws
 
-    from strongbox.roles.custody import aws_kms
+    from strongbox.custody import aws_kms
 
     with mock_aws():
         aws_kms.get_kms_client.cache_clear()

@@ -2,10 +2,10 @@
 
 import pytest
 
+from strongbox.custody import age_identity
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.protocol import KeyContext
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody import age_identity
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.protocol import KeyContext
 from tests.support.key_services.vault import running
 
 UUID = "4c1f3f2e-8f7d-5b5e-9d58-6d2b0a3c7e11"

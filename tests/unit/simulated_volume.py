@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Any
 
-from strongbox.engine._call_format import HostCallError
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import CustodyError, KeyContext, WrappedKey
+from strongbox.engine.call_format import HostCallError
 from strongbox.roles.volumes.header_digest_check import CIPHER, pin_of
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_copy

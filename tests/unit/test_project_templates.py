@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from strongbox import project
-from strongbox.roles.evidence.settings import EvidenceSettings
+from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.volumes.settings import VolumesSettings
+from strongbox.workflows import new
 
-TEMPLATES = Path(project.__file__).parent
+TEMPLATES = Path(new.__file__).parent
 CLONE = Path(__file__).parents[2]
 
 
@@ -29,9 +29,9 @@ def test_template_is_an_identical_copy_of_the_example_and_not_a_link(name):
     assert (TEMPLATES / name).read_text() == (CLONE / name).read_text(), "change both files"
 
 
-@pytest.mark.parametrize("place", project.EXAMPLES)
+@pytest.mark.parametrize("place", new.EXAMPLES)
 def test_new_folder_sets_nothing_that_is_stricter_than_a_default(tmp_path, place):
-    project.write(tmp_path / "payments", place)
+    new.write(tmp_path / "payments", place)
     shared = tmp_path / "payments/group_data"
     assert _read_settings(shared / "all.py") == {}
     assert _read_settings(shared / "payments.py").keys() == {"common_cluster", "kafka_archive"}

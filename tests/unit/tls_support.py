@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, trust_anchor
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.private_keys import KeyType, generate_private_key
+from strongbox.pki import ca_lifecycle, keystores, trust_anchor
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
+from strongbox.pki.keystores import StoreType
+from strongbox.pki.private_keys import KeyType, generate_private_key
 
 CLUSTER = "payments"
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)

@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from strongbox.roles.custody.protocol import WrappedKey
+from strongbox.custody.protocol import WrappedKey
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedDisk, OpenMapping
 from strongbox.roles.volumes.luks2_header import HeaderCopy, LuksHeader, LuksSummary

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from strongbox.operator_io._child_process import run_until_exit
+from strongbox.operator_io.child_process import run_until_exit
 
 
 @dataclass(frozen=True)

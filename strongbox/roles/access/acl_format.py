@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
-from strongbox.operator_io._change import Change, list_unmarked_lines
+from strongbox.operator_io.change import Change, list_unmarked_lines
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.encryption_rules import describe_encryption_rule, is_encryption_rule
 from strongbox.roles.access.plan import CLUSTER, AccessChanges, Entity, ObservedAccess, Topic

@@ -12,7 +12,7 @@ from strongbox.compliance.check_types import (
     InspectionError,
     define_check,
 )
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.operator_io.text import abbreviate

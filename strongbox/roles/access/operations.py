@@ -13,8 +13,8 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._approval import list_texts_approved_for_host
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.approval import list_texts_approved_for_host
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import (
@@ -29,7 +29,7 @@ from strongbox.engine.run_options import (
     is_on_command_line,
     is_planned_before_site_has_run,
 )
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl

@@ -13,15 +13,15 @@ from pathlib import Path
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.text import decode_text
-from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
-from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
-from strongbox.roles.tls.pki.revoked_clients import (
+from strongbox.pki.revoked_clients import (
     PRINCIPALS,
     locate_anchored_revocations,
     write_anchored_revocations,
 )
-from strongbox.roles.tls.pki.trust_anchor import TrustError
+from strongbox.pki.trust_anchor import TrustError
+from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
+from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 
 #: The list of earlier releases, in the CA directory. It counts too, as it only denies.

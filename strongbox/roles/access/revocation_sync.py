@@ -12,7 +12,7 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step

@@ -16,12 +16,12 @@ from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import fail_at_end
 from strongbox.engine.operations import Commands, _report_changes, lock_holder_pid
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl

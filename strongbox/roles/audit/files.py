@@ -19,9 +19,9 @@ from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.operator_io.secret_source import SecretError, read_secret_file
+from strongbox.pki import keystores
+from strongbox.pki.keystores import StoreError
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.keystores import StoreError
 from strongbox.services.java_service import load_role_templates
 
 UNIT = "host-audit"

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from strongbox.roles.tls.pki.certificate_profiles import (
+from strongbox.pki.certificate_profiles import (
     SERVER_AUTH,
     find_matching_sans,
     get_common_name,

@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from hashlib import sha256
 from typing import Any
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit.host.event_fields import AuditEvent
 from strongbox.roles.audit.host.hash_chain import (

@@ -14,11 +14,11 @@ from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.text import abbreviate
+from strongbox.pki import certificate_profiles
 from strongbox.roles.audit import deploy, files, forwarder_cert_valid_as_server_check
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.operations import make_forwarder_probe
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.distros import PackageNeed
 

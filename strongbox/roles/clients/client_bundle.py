@@ -27,6 +27,24 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import decode_text
+from strongbox.pki import (
+    certificate_profiles,
+    cluster_cas,
+    external_ca,
+    issued_client_certs,
+    trust_anchor,
+)
+from strongbox.pki import keystores as pki_keystores
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.certificate_profiles import CaName, IssuedLeaf, LeafSpec
+from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
+from strongbox.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
+from strongbox.pki.keystores import StoreError
+from strongbox.pki.private_keys import KeyType, PublicKey
+from strongbox.pki.settings import LONGEST_LEAF, TlsSettings
+from strongbox.pki.trust_anchor import Entries, TrustAnchor
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.clients.oauth_config import (
     LOGIN,
     PROVIDER,
@@ -38,24 +56,6 @@ from strongbox.roles.clients.standalone.client_properties import (
     parse_client_properties,
 )
 from strongbox.roles.clients.standalone.own_key import CERTIFICATE, COMBINE_PEM, is_bundle_for_csr
-from strongbox.roles.tls.pki import (
-    certificate_profiles,
-    cluster_cas,
-    external_ca,
-    issued_client_certs,
-    trust_anchor,
-)
-from strongbox.roles.tls.pki import keystores as pki_keystores
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, LeafSpec
-from strongbox.roles.tls.pki.client_keys import ClientKeys
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
-from strongbox.roles.tls.pki.keystores import StoreError
-from strongbox.roles.tls.pki.private_keys import KeyType, PublicKey
-from strongbox.roles.tls.pki.trust_anchor import Entries, TrustAnchor
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.roles.tls.settings import LONGEST_LEAF, TlsSettings
 
 KEYSTORE, TRUSTSTORE = "keystore.pem", "truststore.pem"
 KEYSTORE_12, TRUSTSTORE_12, PASSWORD = "keystore.p12", "truststore.p12", "password"

@@ -24,13 +24,13 @@ from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_definition import MASK
 from strongbox.operator_io.secret_source import find_command_problem
 from strongbox.operator_io.shell_syntax import suggest_shell
+from strongbox.pki import issued_client_certs
+from strongbox.pki.issued_client_certs import ClientIdentity, DeliveryState
+from strongbox.pki.settings import ClientDelivery
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.clients.client_bundle import LIBRDKAFKA, PASSWORD, ClientCertIssuer
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from strongbox.roles.tls.expiry_report import report_client_certificates
-from strongbox.roles.tls.pki import issued_client_certs
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, DeliveryState
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.roles.tls.settings import ClientDelivery
 
 _STAGING_PREFIX = "strongbox-staged-bundle-"
 # Tools quote the data that they could not store, as PEM or base64. A long path is in lower case.

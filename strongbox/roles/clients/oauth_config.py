@@ -15,10 +15,10 @@ from cryptography import x509
 
 from strongbox.engine.bundler import bundle_program
 from strongbox.operator_io.secret_source import Secret
+from strongbox.pki import keystores
 from strongbox.roles.clients.application_token_rules import Proof, may_lack_sub_claim
 from strongbox.roles.clients.standalone.oauth import MECHANISM, NO_AUDIENCE, TOKEN_NOTE
 from strongbox.roles.clients.standalone.token_claims import PROOF_NOTE, SCOPE_NOTE, SUBJECT_CLAIM
-from strongbox.roles.tls.pki import keystores
 
 # The bundle's files with the CAs of the provider's TLS certificate, and with the users' login
 # script.

@@ -13,7 +13,7 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
-from strongbox.roles.common._background_tasks import evaluate_tasks, make_tasks_probe
+from strongbox.roles.common.background_tasks import evaluate_tasks, make_tasks_probe
 from strongbox.roles.common.key_isolation import ForbiddenKeys, check_key_isolation
 from strongbox.roles.common.service_accounts import check_accounts, read_accounts
 from strongbox.services.lifecycle import ServiceLifecycle

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pyinfra import inventory
 
 from strongbox.compliance.check_types import CheckResult, InspectionError, PassEvidence
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.roles.connect.facts import make_rest_access_list_probe, make_rest_rejection_probe
 from strongbox.roles.connect.files import ConnectHost
 

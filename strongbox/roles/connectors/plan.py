@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from strongbox.operator_io._change import Change, list_unmarked_lines
+from strongbox.operator_io.change import Change, list_unmarked_lines
 from strongbox.operator_io.secret_definition import (
     MASK,
     embeds_secret,

@@ -8,6 +8,7 @@ from functools import cached_property, partial
 
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
+from strongbox.pki import certificate_profiles
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.plan import Config
@@ -17,7 +18,6 @@ from strongbox.roles.connectors.plugin_installation import (
     install_plugin,
 )
 from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchive
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.archive_spec import Archive
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from botocore.exceptions import ClientError, ConnectionError, HTTPClientError, NoCredentialsError
 
+from strongbox.custody.kms_requests import EXPIRED, UNKNOWN_CREDENTIALS
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.kms_requests import EXPIRED, UNKNOWN_CREDENTIALS
 
 DENIED = {
     "UnauthorizedOperation",

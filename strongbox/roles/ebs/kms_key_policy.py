@@ -6,8 +6,8 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from strongbox.roles.custody.aws_regions import regional_kms_endpoint
-from strongbox.roles.custody.kms_policy import ADMINISTRATION, Policy, build_key_policy_statement
+from strongbox.custody.aws_regions import regional_kms_endpoint
+from strongbox.custody.kms_policy import ADMINISTRATION, Policy, build_key_policy_statement
 
 # Listed explicitly: kms:Create* would include kms:CreateGrant, with which an administrator could
 # let anyone decrypt.

@@ -12,7 +12,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import HostCall
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
@@ -28,7 +28,7 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.engine.run_options import get_run_options
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient

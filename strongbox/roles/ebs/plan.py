@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import TypeVar
 
+from strongbox.custody.kms_requests import format_kms_cli_options
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.kms_requests import format_kms_cli_options
 from strongbox.roles.ebs.aws_resource_types import (
     DEVICE_LINK,
     EbsDisk,

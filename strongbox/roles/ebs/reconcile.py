@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from strongbox.roles.custody.kms_policy import Policy
+from strongbox.custody.kms_policy import Policy
 from strongbox.roles.ebs.aws_client import CREATED, EbsAwsClient
 from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import (

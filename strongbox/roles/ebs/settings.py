@@ -8,13 +8,13 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, Field, model_validator
 
+from strongbox.custody.aws_regions import REGION
 from strongbox.engine.settings import (
     RoleSettings,
     Settings,
     find_differing_settings,
     find_duplicate_values,
 )
-from strongbox.roles.custody.aws_regions import REGION
 
 KEY_ARN = re.compile(r"arn:aws[a-z-]*:kms:([a-z0-9-]+):([0-9]{12}):key/[A-Za-z0-9-]+")
 _ROLE_ARN = re.compile(r"arn:aws[a-z-]*:iam::[0-9]{12}:(role|user)/[A-Za-z0-9+=,.@_/-]+")

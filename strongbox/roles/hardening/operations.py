@@ -28,7 +28,7 @@ from strongbox.engine.operations import (
     should_print_changes,
     show_diff,
 )
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening import heap_dump_destination, plan
 from strongbox.roles.hardening.facts import (

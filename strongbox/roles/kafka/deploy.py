@@ -29,7 +29,7 @@ from strongbox.roles.kafka.operations import (
     sync_scram_users,
 )
 from strongbox.roles.kafka.shell_commands import build_broker_connection
-from strongbox.services import _sizing
+from strongbox.services import sizing
 from strongbox.services.broker_confirmation import (
     Confirmation,
     require_confirmations,
@@ -145,15 +145,15 @@ def _describe_undersized_defaults(observed: ObservedBroker, node: BrokerHost) ->
     if not observed.resources:
         return ""
     heap, advice = node.settings.heap, []
-    fitting = _sizing.choose_broker_heap(observed.resources)
+    fitting = sizing.choose_broker_heap(observed.resources)
     is_default = "heap" not in node.settings.model_fields_set
     if is_default and parse_heap_mib(fitting) > parse_heap_mib(heap):
         advice.append(f'kafka_heap = "{fitting}"')
         heap = fitting
-    threads = _sizing.choose_broker_threads(observed.resources, heap)[_sizing.NETWORK_THREADS]
+    threads = sizing.choose_broker_threads(observed.resources, heap)[sizing.NETWORK_THREADS]
     configured = {*node.settings.config, *(item.name for item in observed.dynamic)}
-    if _sizing.NETWORK_THREADS not in configured and threads >= 6:
-        advice.append(f'"{_sizing.NETWORK_THREADS}": {threads} in kafka_config')
+    if sizing.NETWORK_THREADS not in configured and threads >= 6:
+        advice.append(f'"{sizing.NETWORK_THREADS}": {threads} in kafka_config')
     if not advice:
         return ""
     return (

@@ -16,8 +16,8 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._approval import list_texts_approved_for_host
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.approval import list_texts_approved_for_host
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.operations import (
     Commands,

@@ -9,24 +9,24 @@ from pathlib import Path
 
 from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, Asset, KeyAsset, KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING
-from strongbox.operator_io.text import abbreviate
-from strongbox.roles.clients.client_bundle import SIGNING_KEY
-from strongbox.roles.custody.age import list_holder_names
-from strongbox.roles.custody.aws_kms import make_kms_key_entry
-from strongbox.roles.custody.key_inventory_entries import (
+from strongbox.custody.age import list_holder_names
+from strongbox.custody.aws_kms import make_kms_key_entry
+from strongbox.custody.key_inventory_entries import (
     InventoryKeyUse,
     make_age_key_entry,
     make_vault_key_entry,
 )
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.custody.vault.client import VaultClient
-from strongbox.roles.messages import signing_keys
-from strongbox.roles.messages.settings import MessagesSettings
-from strongbox.roles.tls.pki.producer_public_keys import (
+from strongbox.custody.settings import CustodySettings
+from strongbox.custody.vault.client import VaultClient
+from strongbox.operator_io.text import abbreviate
+from strongbox.pki.producer_public_keys import (
     key_dates_file_path,
     read_signing_key_dates,
     signing_key_id,
 )
+from strongbox.roles.clients.client_bundle import SIGNING_KEY
+from strongbox.roles.messages import signing_keys
+from strongbox.roles.messages.settings import MessagesSettings
 
 
 def list_message_keys(

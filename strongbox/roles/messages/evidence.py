@@ -16,10 +16,10 @@ from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
-from strongbox.roles.messages._streams_framing import list_possible_join_names, unwrap_messages
 from strongbox.roles.messages.facts import make_sample_probe
 from strongbox.roles.messages.host.record_sampler import NULL
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.streams_framing import list_possible_join_names, unwrap_messages
 
 SAMPLES = 10
 _MAGIC, _VERSION = b"\xf8SB", b"\x01"

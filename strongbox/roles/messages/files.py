@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from strongbox.roles.clients.standalone._age_identity import RECIPIENTS_COMMENT
+from strongbox.roles.clients.standalone.age_identity import RECIPIENTS_COMMENT
 from strongbox.roles.messages.settings import MessagesSettings
 
 KEY_FILE = "strongbox.writer.key.file"

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from strongbox.custody import aws_kms
+from strongbox.custody.mute_aws_logs import mute_aws_logging
+from strongbox.custody.protocol import CustodyError
+from strongbox.custody.vault.client import VaultError
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
-from strongbox.roles.custody.protocol import CustodyError
-from strongbox.roles.custody.vault.client import VaultError
 from strongbox.roles.messages.settings import MessagesSettings
 
 _KEYS = "strongbox messages keys -i INVENTORY '*'"

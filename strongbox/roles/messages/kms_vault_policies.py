@@ -5,13 +5,13 @@ from __future__ import annotations
 from base64 import b64encode
 from collections.abc import Callable, Sequence
 
-from strongbox.roles.custody.kms_policy import (
+from strongbox.custody.kms_policy import (
     CONTEXT,
     Policy,
     build_key_policy_statement,
     check_role_arn,
 )
-from strongbox.roles.custody.vault.policy import render_transit_policy_rule
+from strongbox.custody.vault.policy import render_transit_policy_rule
 from strongbox.roles.messages.settings import MessagesSettings
 
 # Lets the libraries look up when their token expires.

@@ -5,10 +5,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Collection, Iterable, Iterator
 
+from strongbox.custody.age import get_named_recipients
+from strongbox.custody.kms_requests import format_kms_cli_options
+from strongbox.custody.vault.connection import VaultConnection
 from strongbox.protocol.kafka_api import Acl
-from strongbox.roles.custody.age import get_named_recipients
-from strongbox.roles.custody.kms_requests import format_kms_cli_options
-from strongbox.roles.custody.vault.connection import VaultConnection
 from strongbox.roles.messages.files import topics_read_by, topics_written_by
 from strongbox.roles.messages.kms_vault_policies import build_message_vault_policies
 from strongbox.roles.messages.settings import MessagesSettings

@@ -14,6 +14,9 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, model_validator
 
+from strongbox.custody.age import Recipients
+from strongbox.custody.aws_kms import ARN
+from strongbox.custody.vault.connection import DEFAULT_TOKEN_FILE, VaultConnection
 from strongbox.engine.settings import (
     RemotePath,
     RoleSettings,
@@ -21,9 +24,6 @@ from strongbox.engine.settings import (
     refuse_long_topic_name,
     validate_absolute_path,
 )
-from strongbox.roles.custody.age import Recipients
-from strongbox.roles.custody.aws_kms import ARN
-from strongbox.roles.custody.vault.connection import DEFAULT_TOKEN_FILE, VaultConnection
 
 _NAME = r"[A-Za-z0-9._-]"
 _TOPIC = re.compile(rf"{_NAME}{{1,249}}\*?")

@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import decode_text
-from strongbox.roles.tls.pki.producer_public_keys import (
+from strongbox.pki.producer_public_keys import (
     SigningKeyError,
     encode_writer_public_key,
     key_dates_file_path,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 
-from strongbox.roles.custody.protocol import CustodyError
-from strongbox.roles.custody.vault.policy import IF_NAMES_FREE, render_policy_name_check
+from strongbox.custody.protocol import CustodyError
+from strongbox.custody.vault.policy import IF_NAMES_FREE, render_policy_name_check
 from strongbox.roles.messages.kms_vault_policies import build_message_vault_policies
 from strongbox.roles.messages.settings import MessagesSettings
 

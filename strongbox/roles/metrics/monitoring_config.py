@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from strongbox.roles.tls.pki.certificate_profiles import get_exporter_name
+from strongbox.pki.certificate_profiles import get_exporter_name
 from strongbox.services.java_service import load_role_templates
 
 _TEMPLATE_DIR = Path(__file__).parent / "templates"

@@ -13,11 +13,11 @@ from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import make_prerequisites_query, require_available_packages
 from strongbox.engine.settings import CommonSettings
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.pki import certificate_profiles
 from strongbox.roles.metrics import deploy, files
 from strongbox.roles.metrics.files import MetricsHost
 from strongbox.roles.metrics.operations import check_metrics_port_free, make_exporter_probe
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, ZookeeperAccess
 from strongbox.services.host.zookeeper_migration_state import (

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import gevent
 
-from strongbox.engine._long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
+from strongbox.engine.long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.codec import ProtocolError

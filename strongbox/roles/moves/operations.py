@@ -12,9 +12,9 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
-from strongbox.engine._long_run import reconnect_if_lost
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
+from strongbox.engine.long_run import reconnect_if_lost
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -23,7 +23,7 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.engine.run_options import SessionError
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.codec import ProtocolError
 from strongbox.roles.moves import admin_client, executor, reassignment_assessment

@@ -16,7 +16,7 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.engine import host_enrollment, run_session
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import query_uncached
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import BY_UNLOCKING, HostIdentityError
@@ -33,7 +33,7 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.roles.patches.facts import make_updates_probe
 from strongbox.roles.patches.host.pending_updates import PendingUpdates
 from strongbox.roles.patches.host.reboot import read_boot_id, request_reboot
-from strongbox.services._awaited_services import hosts_awaiting_readiness
+from strongbox.services.awaited_services import hosts_awaiting_readiness
 from strongbox.services.restart_batch_executor import BatchSchedule
 
 _BOOTS_S, _AGAIN_S = 1800.0, 3.0  # large machines test their memory before they boot

@@ -18,16 +18,15 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from strongbox.operator_io.text import abbreviate, escape_unprintable
-from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by
-from strongbox.roles.tls.pki.certificate_profiles import (
+from strongbox.pki.certificate_profiles import (
     CLIENT_AUTH,
     SERVER_AUTH,
     LeafSpec,
     make_certificate_builder,
 )
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority
-from strongbox.roles.tls.pki.external_ca import REISSUE_ROOT, Chain, ExternalCaError
-from strongbox.roles.tls.pki.name_constraints import (
+from strongbox.pki.cluster_cas import CertificateAuthority
+from strongbox.pki.external_ca import REISSUE_ROOT, Chain, ExternalCaError
+from strongbox.pki.name_constraints import (
     ALL_ADDRESSES,
     ANY_DOMAIN,
     describe_forbidden_names,
@@ -42,8 +41,9 @@ from strongbox.roles.tls.pki.name_constraints import (
     list_subtrees,
     normalize_subject,
 )
-from strongbox.roles.tls.pki.private_keys import PrivateKey
-from strongbox.roles.tls.pki.unsupported_algorithms import find_unsupported_algorithm
+from strongbox.pki.private_keys import PrivateKey
+from strongbox.pki.unsupported_algorithms import find_unsupported_algorithm
+from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by
 
 REQUEST_AND_IMPORT = (
     "run `strongbox ca request -i INVENTORY`, have the CSR signed, and run `strongbox ca import -i "

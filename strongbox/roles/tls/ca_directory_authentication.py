@@ -6,12 +6,12 @@ import datetime
 from collections.abc import Mapping
 from pathlib import Path
 
+from strongbox.pki import anchor_conversions
+from strongbox.pki.ca_directory import CaDirectory, UnconvertedDirectoryError
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
+from strongbox.pki.trust_anchor import SIGN, TrustAnchor, TrustError
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import anchor_conversions
-from strongbox.roles.tls.pki.ca_directory import CaDirectory, UnconvertedDirectoryError
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
-from strongbox.roles.tls.pki.trust_anchor import SIGN, TrustAnchor, TrustError
 from strongbox.roles.tls.store_specs import HostCertificates
 
 ObservedStoresByPath = Mapping[str, ObservedStore]

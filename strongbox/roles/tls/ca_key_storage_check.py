@@ -6,8 +6,10 @@ from collections.abc import Iterator, Sequence
 
 from strongbox.compliance.check_types import CheckResult, InspectionError, PassEvidence
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
-from strongbox.roles.tls.key_services.key_service_base import (
+from strongbox.pki import cluster_cas
+from strongbox.pki.cluster_cas import CertificateAuthority, RotationStage
+from strongbox.pki.key_services.ca_key_reference import KeyReference
+from strongbox.pki.key_services.key_service_base import (
     KeyInfo,
     KeyMismatchError,
     KeyService,
@@ -15,10 +17,8 @@ from strongbox.roles.tls.key_services.key_service_base import (
     ca_key_name_prefix,
     make_verified_remote_key,
 )
-from strongbox.roles.tls.key_services.settings import get_key_service_client
-from strongbox.roles.tls.pki import cluster_cas
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, RotationStage
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.key_services.settings import get_key_service_client
+from strongbox.pki.settings import TlsSettings
 
 _OFF = "tls_ca_key_service is not set, so CA keys are files that the CA passphrase decrypts"
 _ROTATE = "rotate this CA (`strongbox help ca-keys`)"

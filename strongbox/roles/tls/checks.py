@@ -16,6 +16,9 @@ from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import count_with_noun
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.cluster_cas import RotationStage, load_cluster_cas
+from strongbox.pki.trust_anchor import SIGN
 from strongbox.roles.tls import ca_directory_authentication
 from strongbox.roles.tls.ca_chain import describe_chain_scope, list_stored_chain_warnings
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
@@ -27,9 +30,6 @@ from strongbox.roles.tls.keystore_planning import (
     get_renewal_reference_time,
 )
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
-from strongbox.roles.tls.pki.trust_anchor import SIGN
 from strongbox.roles.tls.store_specs import HostCertificates
 
 _MAX_CLOCK_OFFSET_S = 5  # close enough to order events on different hosts

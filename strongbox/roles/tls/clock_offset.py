@@ -10,7 +10,7 @@ from pyinfra import inventory
 from pyinfra.facts.server import Date
 from typing_extensions import override
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_call_query
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import require_fact

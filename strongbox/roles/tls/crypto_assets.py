@@ -13,19 +13,19 @@ from cryptography.x509.oid import SignatureAlgorithmOID
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import Algorithm, Asset, CertificateAsset, KeyKind
+from strongbox.pki import cluster_cas, issued_client_certs
+from strongbox.pki.certificate_profiles import get_common_name
+from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.pki.key_services.ca_key_reference import KEY_SERVICE_LABELS
+from strongbox.pki.key_services.settings_model import KeyServiceSettings
+from strongbox.pki.private_keys import spki_sha256
+from strongbox.pki.trust_anchor import REMEDY
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls import keystore_diff
 from strongbox.roles.tls.expiry_report import RENEW
 from strongbox.roles.tls.facts import ObservedHostStores
-from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
-from strongbox.roles.tls.key_services.ca_key_reference import KEY_SERVICE_LABELS
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
-from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import get_common_name
-from strongbox.roles.tls.pki.client_keys import ClientKeys
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
-from strongbox.roles.tls.pki.private_keys import spki_sha256
-from strongbox.roles.tls.pki.trust_anchor import REMEDY
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.store_specs import HostCertificates
 
 _CURVES = {"secp256r1": "P-256", "secp384r1": "P-384", "secp521r1": "P-521"}

@@ -19,6 +19,12 @@ from strongbox.engine.operations import (
     host_error,
     once_per_run,
 )
+from strongbox.pki import external_ca, external_csr_signer, keystores, trusted_csrs
+from strongbox.pki.certificate_profiles import LeafSpec
+from strongbox.pki.csr_validation import UndeclaredCsrError, encode_declared_csr
+from strongbox.pki.external_ca import ExternalCaExchange
+from strongbox.pki.external_csr_signer import SignerError, SignerUnavailableError
+from strongbox.pki.private_keys import spki_sha256
 from strongbox.roles.tls.facts import make_csr_call
 from strongbox.roles.tls.host.openssl_calls import generate_key
 from strongbox.roles.tls.keystore_diff import (
@@ -26,12 +32,6 @@ from strongbox.roles.tls.keystore_diff import (
     format_certificate_time,
     renewal_due_time,
 )
-from strongbox.roles.tls.pki import external_ca, external_csr_signer, keystores, trusted_csrs
-from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
-from strongbox.roles.tls.pki.csr_validation import UndeclaredCsrError, encode_declared_csr
-from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.pki.external_csr_signer import SignerError, SignerUnavailableError
-from strongbox.roles.tls.pki.private_keys import spki_sha256
 from strongbox.roles.tls.plan import (
     StoreDecision,
     decide_keystore_action,

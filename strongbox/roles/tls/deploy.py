@@ -9,6 +9,10 @@ from pyinfra.api.operation import operation
 from strongbox.engine.operations import Commands
 from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.errors import OperatorError
+from strongbox.pki import cluster_cas
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import ClusterCas
+from strongbox.pki.trust_anchor import TrustAnchor
 from strongbox.roles.tls import ca_directory_authentication, trusted_issuers
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.keystore_diff import ObservedStore
@@ -27,10 +31,6 @@ from strongbox.roles.tls.operations import (
     remove_obsolete_store_files,
     write_key_and_trust_stores,
 )
-from strongbox.roles.tls.pki import cluster_cas
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import (

@@ -11,14 +11,14 @@ from functools import partial
 from cryptography import x509
 
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.pki.certificate_profiles import CaName, get_common_name
+from strongbox.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
-from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.settings import TlsSettings
 
 SITE = "pyinfra INVENTORY deploys/site.py"
 RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"

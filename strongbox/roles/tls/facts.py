@@ -17,7 +17,7 @@ from cryptography import x509
 from pyinfra import inventory
 from typing_extensions import override
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import (
     HostQuery,
     make_call_query,
@@ -29,6 +29,10 @@ from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.operations import require_fact
 from strongbox.engine.probes import Probe
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.pki import keystores
+from strongbox.pki.certificate_profiles import LeafSpec
+from strongbox.pki.external_ca import Chain
+from strongbox.pki.keystores import StoreError, StorePaths, StoreType
 from strongbox.protocol.polling import poll
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.keystore_probe import (
@@ -44,10 +48,6 @@ from strongbox.roles.tls.host.openssl_calls import (
     make_handshakes,
 )
 from strongbox.roles.tls.keystore_diff import ObservedStore, format_san
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
-from strongbox.roles.tls.pki.external_ca import Chain
-from strongbox.roles.tls.pki.keystores import StoreError, StorePaths, StoreType
 from strongbox.roles.tls.store_specs import HostCertificates
 
 _POLL_INTERVAL_S = 0.3

@@ -16,12 +16,12 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from pyinfra import host
 
 from strongbox.engine.host_calls import host_call
+from strongbox.pki import keystores
+from strongbox.pki.cluster_cas import CaKeyring, ClusterCas
+from strongbox.pki.csr_validation import UndeclaredCsrError, read_csr_public_key
+from strongbox.pki.external_ca import Chain
+from strongbox.pki.private_keys import KeyType, PublicKey, detect_key_type
 from strongbox.roles.tls.host.openssl_calls import create_keys
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, ClusterCas
-from strongbox.roles.tls.pki.csr_validation import UndeclaredCsrError, read_csr_public_key
-from strongbox.roles.tls.pki.external_ca import Chain
-from strongbox.roles.tls.pki.private_keys import KeyType, PublicKey, detect_key_type
 from strongbox.roles.tls.plan import StoreDecision
 
 _RSA_EXPONENT = 65537

@@ -17,22 +17,22 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from strongbox.operator_io.text import escape_unprintable
-from strongbox.roles.tls.pki import keystores, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import (
+from strongbox.pki import keystores, private_keys
+from strongbox.pki.certificate_profiles import (
     CLOCK_SKEW,
     LeafSpec,
     build_key_usage,
     compute_leaf_expiry,
     infer_backdating,
 )
-from strongbox.roles.tls.pki.external_ca import (
+from strongbox.pki.external_ca import (
     SERVER_PROFILE,
     Chain,
     ExternalCaError,
     ExternalCaExchange,
     describe_cert_signing_extensions,
 )
-from strongbox.roles.tls.pki.keystores import certificate_fingerprints
+from strongbox.pki.keystores import certificate_fingerprints
 
 E = TypeVar("E", bound=x509.ExtensionType)
 

@@ -16,7 +16,11 @@ from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls._outdated_folder import keep_deployed_settings
+from strongbox.pki import cluster_cas, issued_client_certs, trusted_csrs
+from strongbox.pki import external_ca as pki_external_ca
+from strongbox.pki.certificate_profiles import CLOCK_SKEW, CaName
+from strongbox.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.pki.external_ca import Chain, ExternalCaError
 from strongbox.roles.tls.ca_chain import describe_trusted_superior, is_cross_certificate
 from strongbox.roles.tls.clock_offset import get_clock_offset
 from strongbox.roles.tls.facts import (
@@ -26,11 +30,7 @@ from strongbox.roles.tls.facts import (
 )
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore, is_issued_by
 from strongbox.roles.tls.missed_renewals import get_missed_renewals
-from strongbox.roles.tls.pki import cluster_cas, issued_client_certs, trusted_csrs
-from strongbox.roles.tls.pki import external_ca as pki_external_ca
-from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW, CaName
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
-from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
+from strongbox.roles.tls.outdated_folder import keep_deployed_settings
 from strongbox.roles.tls.plan import (
     StoreDecision,
     decide_keystore_action,

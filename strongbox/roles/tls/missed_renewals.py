@@ -21,10 +21,10 @@ from pyinfra.api.operation import operation
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.operations import Commands, once_per_run, report_change, write_file_command
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.keystore_probe import MISSED_RENEWALS
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_before
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.store_specs import HostCertificates
 
 #: By host name and CA, the time before which a certificate is outdated.

@@ -9,7 +9,7 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.next_steps import add_next_step
@@ -26,8 +26,13 @@ from strongbox.engine.operations import (
     show_diff,
     write_file_command,
 )
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
+from strongbox.pki import cluster_cas, external_ca, keystores
+from strongbox.pki.cluster_cas import CaError, CaKeyring, ClusterCas
+from strongbox.pki.external_ca import Chain
+from strongbox.pki.keystores import StoreType
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls import ca_directory_authentication, trusted_issuers
 from strongbox.roles.tls.csr import create_host_csr, sign_with_external_signer
 from strongbox.roles.tls.facts import ObservedHostStores
@@ -38,12 +43,7 @@ from strongbox.roles.tls.keystore_diff import (
     summarize_truststore,
 )
 from strongbox.roles.tls.keystore_planning import HostStorePlan, get_renewal_reference_time
-from strongbox.roles.tls.pki import cluster_cas, external_ca, keystores
-from strongbox.roles.tls.pki.cluster_cas import CaError, CaKeyring, ClusterCas
-from strongbox.roles.tls.pki.external_ca import Chain
-from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 
 MODE = "640"  # readable by the service's group, which has no other member

@@ -13,6 +13,9 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 
 from strongbox.operator_io.text import abbreviate
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.external_ca import Chain, ExternalCaError, ExternalCaExchange
+from strongbox.pki.name_constraints import describe_forbidden_names
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.keystore_diff import (
     EARLY_RENEWAL_REASONS,
@@ -26,9 +29,6 @@ from strongbox.roles.tls.keystore_diff import (
     is_issued_by,
     list_undeclared_sans,
 )
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError, ExternalCaExchange
-from strongbox.roles.tls.pki.name_constraints import describe_forbidden_names
 
 # These reasons need no new key or certificate.
 _KEEPS_KEY = {

@@ -8,12 +8,12 @@ from contextlib import suppress
 
 from pyinfra import host
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.run_options import get_run_options
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.expiry_report import CertificateStatus
 from strongbox.roles.tls.host.renewal_attempts import record_renewal_attempt
-from strongbox.roles.tls.settings import TlsSettings
 
 SCHEDULE = "strongbox schedule -i INVENTORY"
 _DAY_S = 24 * 3600

@@ -11,9 +11,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.host_calls import HostCall, host_call
-from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.problem import Problem
 from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.pki import external_crls, revoked_certificates, revoked_clients, revoked_hosts
+from strongbox.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
+from strongbox.pki.external_ca import read_external_client_cas
 from strongbox.roles.tls.host.revocation_file import (
     FILE,
     RESTORE_DEPLOYS,
@@ -25,14 +28,6 @@ from strongbox.roles.tls.host.revocation_file import (
     index_crl_lines,
     parse_revocation_entry,
 )
-from strongbox.roles.tls.pki import (
-    external_crls,
-    revoked_certificates,
-    revoked_clients,
-    revoked_hosts,
-)
-from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
-from strongbox.roles.tls.pki.external_ca import read_external_client_cas
 from strongbox.services.restart_order import ONE_AT_A_TIME
 
 # Keeps a host from filling the folder's list.

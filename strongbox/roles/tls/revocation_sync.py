@@ -13,7 +13,7 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError, PyinfraError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
@@ -26,10 +26,10 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.run_options import is_essential_run, is_folder_outdated
 from strongbox.operator_io.git import GitError, find_work_tree, run_git
+from strongbox.pki import revoked_certificates
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.revocation_file import HostRevocations, extend_host_revocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
-from strongbox.roles.tls.pki import revoked_certificates
 from strongbox.roles.tls.revocation_plan import (
     RevocationPlan,
     RevocationScope,

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from strongbox.engine.tls_port_spec import Listener
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.certificate_profiles import SERVER_AUTH, LeafSpec
-from strongbox.roles.tls.pki.keystores import StorePaths, StoreType
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki import keystores
+from strongbox.pki.certificate_profiles import SERVER_AUTH, LeafSpec
+from strongbox.pki.keystores import StorePaths, StoreType
+from strongbox.pki.settings import TlsSettings
 
 
 @dataclass(frozen=True)

@@ -24,6 +24,8 @@ from strongbox.engine.operations import (
     write_file_command,
 )
 from strongbox.operator_io.errors import OperatorError
+from strongbox.pki import anchor_conversions
+from strongbox.pki.ca_directory import CaDirectory
 from strongbox.roles.tls import trusted_issuers
 from strongbox.roles.tls.ca_directory_authentication import reject_outdated_conversion
 from strongbox.roles.tls.host.keystore_probe import CA_SIGNED
@@ -33,8 +35,6 @@ from strongbox.roles.tls.keystore_planning import (
     get_renewal_reference_time,
 )
 from strongbox.roles.tls.operations import MODE, get_shared_ca_keyring
-from strongbox.roles.tls.pki import anchor_conversions
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.store_specs import HostCertificates
 
 

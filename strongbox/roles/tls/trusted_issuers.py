@@ -14,12 +14,12 @@ from pathlib import Path
 from cryptography import x509
 
 from strongbox.operator_io.text import abbreviate
+from strongbox.pki import external_ca, trust_anchor
+from strongbox.pki.cluster_cas import cluster_ca_folder
+from strongbox.pki.external_ca import Chain
+from strongbox.pki.keystores import certificate_fingerprint
+from strongbox.pki.trust_anchor import SIGN, TrustError
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import external_ca, trust_anchor
-from strongbox.roles.tls.pki.cluster_cas import cluster_ca_folder
-from strongbox.roles.tls.pki.external_ca import Chain
-from strongbox.roles.tls.pki.keystores import certificate_fingerprint
-from strongbox.roles.tls.pki.trust_anchor import SIGN, TrustError
 from strongbox.roles.tls.store_specs import HostCertificates
 
 _KIND = "issuers"

@@ -22,7 +22,7 @@ from strongbox.compliance.crypto_assets import (
     make_asset_id,
 )
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.roles.custody.protocol import KEY_BYTES
+from strongbox.custody.protocol import KEY_BYTES
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (

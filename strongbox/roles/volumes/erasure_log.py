@@ -68,7 +68,7 @@ _RECORD: TypeAdapter[ErasureRecord] = TypeAdapter(ErasureRecord)
 
 
 class _Signing(Protocol):
-    """The part of `roles.evidence.report_signing.ReportSigning` that records need."""
+    """The part of `compliance.report_signing.ReportSigning` that records need."""
 
     @property
     def key(self) -> str: ...

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from strongbox.compliance.cryptoperiods import Cryptoperiods
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import Custody, KeyContext
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.volumes import plan, scripts
 from strongbox.roles.volumes.boot.files import SOCKET as KEY_SOCKET
 from strongbox.roles.volumes.erasure_log import ErasureLog

@@ -6,10 +6,10 @@ from collections.abc import Container, Iterator
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_asset_generators
-from strongbox.roles.custody.aws_kms import ARN, shared_kms_key
-from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.key_inventory_entries import InventoryKeyUse
-from strongbox.roles.custody.settings import CustodySettings
+from strongbox.custody.aws_kms import ARN, shared_kms_key
+from strongbox.custody.crypto_assets import list_wrapping_keys
+from strongbox.custody.key_inventory_entries import InventoryKeyUse
+from strongbox.custody.settings import CustodySettings
 from strongbox.roles.volumes import crypto_assets, evidence
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.keys.operations import observe_luks_headers

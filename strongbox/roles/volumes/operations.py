@@ -1,6 +1,6 @@
 """pyinfra operations that format, open and mount volumes. Start at `ensure_volumes_mounted`.
 
-`plan` decides each volume's steps, and so when a disk is formatted. `_step_commands` turns the
+`plan` decides each volume's steps, and so when a disk is formatted. `step_commands` turns the
 steps into calls of `host.volume_setup`, which inspects the disk again before it changes it.
 """
 
@@ -15,7 +15,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_fresh_before_change
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_calls import host_call
@@ -32,11 +32,9 @@ from strongbox.engine.operations import (
     show_diff,
 )
 from strongbox.engine.run_options import is_urgent_run
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes import files, growth, plan
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
-from strongbox.roles.volumes._step_commands import build_step_commands, unwrap_machine_key
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
@@ -51,7 +49,9 @@ from strongbox.roles.volumes.plan import (
     VolumeStep,
     VolumeStepReason,
 )
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.scripts import build_volume_step_command
+from strongbox.roles.volumes.step_commands import build_step_commands, unwrap_machine_key
 from strongbox.services.host.service_state import NEARLY_FULL, measure_disk_usage
 
 #: The steps for a volume, or the message that refuses it.

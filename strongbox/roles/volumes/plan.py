@@ -36,11 +36,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
-from strongbox.operator_io._problem import Problem
-from strongbox.roles.volumes._refusal_reasons import (
-    IF_REPLICATED,
-    VolumeRefusalReason,
-)
+from strongbox.operator_io.problem import Problem
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
@@ -52,6 +48,10 @@ from strongbox.roles.volumes.host.block_device import (
 from strongbox.roles.volumes.host.volume_setup import is_substituted
 from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.names import label, luks_uuid, mapping
+from strongbox.roles.volumes.refusal_reasons import (
+    IF_REPLICATED,
+    VolumeRefusalReason,
+)
 from strongbox.roles.volumes.settings import Volume, VolumesSettings, split_wipe_confirmations
 from strongbox.roles.volumes.token import Purpose, Token
 

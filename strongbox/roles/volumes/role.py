@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
-from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes import files, locked_notice
 from strongbox.roles.volumes.boot import files as boot
 from strongbox.roles.volumes.boot.files import BootUnlockConfig

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from strongbox.roles.custody.protocol import CustodyError, WrappedKey
+from strongbox.custody.protocol import CustodyError, WrappedKey
 from strongbox.roles.volumes.names import RECOVERY_TOKEN_TYPE, TOKEN_TYPE
 
 STAGED_TOKEN_TYPE = "strongbox-next"  # noqa: S105

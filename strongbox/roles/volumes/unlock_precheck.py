@@ -5,13 +5,13 @@ from __future__ import annotations
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.custody.protocol import CustodyError, WrappedKey
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.run_options import get_run_options
-from strongbox.roles.custody.protocol import CustodyError, WrappedKey
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.volumes._step_commands import RECOVERY_KEY_ADVICE
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.operations import _get_cached_volume_plans
 from strongbox.roles.volumes.plan import VolumeAction
+from strongbox.roles.volumes.step_commands import RECOVERY_KEY_ADVICE
 
 
 def require_age_identity(volumes: VolumesHost, settings: CustodySettings) -> None:

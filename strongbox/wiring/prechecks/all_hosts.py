@@ -21,10 +21,10 @@ from strongbox.roles.volumes.operations import (
 )
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.prechecks import hybrid_key_exchange_precheck
-from strongbox.wiring.prechecks._metadata_version_precheck import (
+from strongbox.wiring.prechecks.local_inputs import find_damaged_archives
+from strongbox.wiring.prechecks.metadata_version_precheck import (
     refuse_archives_below_metadata_version,
 )
-from strongbox.wiring.prechecks.local_inputs import find_damaged_archives
 
 _UNCHANGED = "Nothing was changed."
 

@@ -23,8 +23,8 @@ from strongbox.engine.operations import (
     report_change,
     require_fact,
 )
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.common.deploy import HostPrerequisites
-from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.host import java_switch_probe
 from strongbox.services.host.java_switch_probe import JavaState
 

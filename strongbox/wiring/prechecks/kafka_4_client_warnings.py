@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from pyinfra import host, inventory, logger
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
@@ -21,7 +21,7 @@ from strongbox.roles.access.operations import fetch_usage_log
 from strongbox.roles.kafka import kafka_4_client_compat
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.operations import KAFKA
-from strongbox.services._broker_defaults import describe_changed_defaults
+from strongbox.services.broker_defaults import describe_changed_defaults
 from strongbox.services.release_lines import ZOOKEEPER_LINE
 from strongbox.wiring.access import declared_super_users
 from strongbox.wiring.host_context import get_host_context

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pyinfra import logger
 
-from strongbox.engine._approval import record_or_require_approval
+from strongbox.engine.approval import record_or_require_approval
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.host.text_file_probes import probe_properties_file
@@ -17,7 +17,7 @@ from strongbox.engine.operations import (
     require_fact,
     warn_of_destructive_change,
 )
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services import log4j_redaction, record_retention
 

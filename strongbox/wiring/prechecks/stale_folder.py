@@ -23,7 +23,9 @@ from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.custody.new_holders import describe_new_holders
+from strongbox.custody.protocol import CustodyError, WrappedKey
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import (
     HostQuery,
     add_to_next_prefetch,
@@ -35,22 +37,20 @@ from strongbox.engine.run_options import get_run_options, is_folder_outdated, ma
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate, count_with_noun
-from strongbox.roles.custody.new_holders import describe_new_holders
-from strongbox.roles.custody.protocol import CustodyError, WrappedKey
+from strongbox.pki.cluster_cas import load_cluster_cas
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
-from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
 from strongbox.roles.tls.plan import describe_ca_directory_mismatch
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
-from strongbox.wiring._membership import Membership, select
-from strongbox.wiring._membership_evidence import classify_by_revocations
 from strongbox.wiring.host_context import HostContext, get_host_context
-from strongbox.wiring.prechecks._deployed_commit import (
+from strongbox.wiring.membership import Membership, select
+from strongbox.wiring.membership_evidence import classify_by_revocations
+from strongbox.wiring.prechecks.deployed_commit import (
     find_clone,
     is_in_git,
     make_commit_probe,

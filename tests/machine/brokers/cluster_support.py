@@ -13,6 +13,8 @@ from typing import Any
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import StorePaths, StoreType
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.controller.files import CONFIG, STORE, ControllerHost
 from strongbox.roles.controller.settings import ControllerSettings
@@ -26,8 +28,6 @@ from strongbox.roles.kafka.layout import (
     broker_directories,
 )
 from strongbox.roles.kafka.shell_commands import build_scram_target, derive_scram_credentials
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import StorePaths, StoreType
 from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
 from strongbox.services.java_service import AuditOptions, keystores_digest_command
 from strongbox.services.systemd_commands import wait_for_keystore_reload_command

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from lab.load import read_properties
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.kafka.layout import BrokerLayout
-from strongbox.roles.tls.pki.keystores import StoreType
 from tests.machine.access_support import RELEASES, Java, Ours, compile_ours
 from tests.machine.brokers.cluster_support import (
     COMPANY,

@@ -17,19 +17,19 @@ from confluent_kafka.admin import AdminClient
 from cryptography import x509
 
 from strongbox.engine.host_calls import host_call
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import encode_pem_keystore
 from strongbox.protocol.connection import make_tls_client_context
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
 from strongbox.roles.access.host.reconcile import compare_access, confirm_access
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.audit.host import search
-from strongbox.roles.evidence.host import peer_tls_port_scan
-from strongbox.roles.evidence.host.port_scan_types import ScanTarget
 from strongbox.roles.kafka.shell_commands import build_broker_connection
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import encode_pem_keystore
 from strongbox.services.host.own_broker import BrokerState
 from strongbox.wiring.access import desired_access_state
+from strongbox.workflows.verify.host import peer_tls_port_scan
+from strongbox.workflows.verify.host.port_scan_types import ScanTarget
 from tests.machine.access_support import NAME
 from tests.machine.brokers.cluster_support import COMPANY, START, Running
 from tests.support.execution.speed import HANGS_S, until

@@ -34,9 +34,10 @@ from confluent_kafka.admin import (
 
 from lab.load import read_properties
 from lab.state import PROJECT
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, host_call
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
+from strongbox.pki import certificate_profiles
 from strongbox.protocol import kafka_api
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
@@ -44,7 +45,6 @@ from strongbox.roles.access.host.reconcile import compare_access, list_access
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.kafka.shell_commands import build_broker_connection
-from strongbox.roles.tls.pki import certificate_profiles
 from tests.machine.access_support import NAME, stored
 from tests.machine.brokers.cluster_support import Running
 from tests.machine.brokers.probes_support import access, count_api_events, declared_access

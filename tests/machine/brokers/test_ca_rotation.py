@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from strongbox.pki import certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.keystores import StoreType, build_store_paths, encode_pem_keystore
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths, encode_pem_keystore
 from tests.machine.access_support import NAME, write_key, write_trust
 from tests.machine.brokers.cluster_support import Running
 from tests.machine.brokers.probes_support import (

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from lab.load import read_properties
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.kafka.host.partition_state import measure_lagging_replicas
 from strongbox.roles.kafka.shell_commands import make_in_sync_call, make_partition_state_call

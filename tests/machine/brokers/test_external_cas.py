@@ -21,13 +21,13 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from lab.load import read_properties
+from strongbox.pki import certificate_profiles, private_keys
+from strongbox.pki.keystores import encode_pem_certificates
+from strongbox.pki.private_keys import KeyType
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.kafka import principal_mapping
-from strongbox.roles.tls.pki import certificate_profiles, private_keys
-from strongbox.roles.tls.pki.keystores import encode_pem_certificates
-from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.machine.access_support import NAME, Ours, stored
 from tests.machine.brokers.cluster_support import (
     BILLING,

@@ -13,15 +13,15 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from cryptography import x509
 
 from lab.load import read_properties
-from strongbox.roles.evidence.host import collect_state
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import (
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import (
     StoreType,
     build_store_paths,
     encode_pkcs12_keystore,
     encode_pkcs12_truststore,
     parse_pem_certificates,
 )
+from strongbox.workflows.verify.host import collect_state
 from tests.machine.access_support import NAME, Java, Ours, stored
 from tests.machine.brokers.cluster_support import Running
 from tests.machine.brokers.probes_support import untrusted_keystore, wait_for_loaded_stores

@@ -14,12 +14,12 @@ from strongbox_messages import Encryptor
 
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.access.plan import DesiredAccess
-from strongbox.roles.evidence.evaluate import evaluate_check
-from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.kafka.shell_commands import build_broker_connection
 from strongbox.roles.messages import checks, signing_keys, stored_plaintext
 from strongbox.roles.messages.host.plaintext_search import survey_topics
 from strongbox.wiring.access import desired_access_state
+from strongbox.workflows.verify.evaluate import evaluate_check
+from strongbox.workflows.verify.model import CheckOutcome
 from tests.machine.brokers.probes_support import access
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.hosts.call_replies import call_locally

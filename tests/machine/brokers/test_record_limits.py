@@ -15,10 +15,10 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from strongbox.protocol import kafka_api
-from strongbox.roles.evidence import open_cves
-from strongbox.roles.evidence.host import collect_state
-from strongbox.roles.evidence.host.host_state import BrokerQuery
 from strongbox.services import record_size_limit
+from strongbox.workflows.verify import open_cves
+from strongbox.workflows.verify.host import collect_state
+from strongbox.workflows.verify.host.host_state import BrokerQuery
 from tests.machine.access_support import HEAP, NAME, RECORD_LIMIT, Ours
 from tests.machine.brokers.cluster_support import Running
 from tests.support.execution.speed import HANGS_S, until

@@ -11,7 +11,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
 from lab.load import read_properties
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.kafka.host import scram_users

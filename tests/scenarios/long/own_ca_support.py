@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from strongbox.roles.tls.pki import keystores
+from strongbox.pki import keystores
 from tests.support.pki.company_ca import CompanyCa
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from lab import fetch
-from strongbox.roles.custody import age_identity
+from strongbox.custody import age_identity
 from tests.scenarios.scenario_support import ACCESS
 from tests.scenarios.zookeeper_support import observe_clients
 from tests.support.cluster.lab_cluster import INVENTORY

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.custody import age_identity
+from strongbox.custody import age_identity
 from tests.scenarios import decommission_support as decommission
 from tests.scenarios import revocation_support as revocation
 from tests.scenarios.kraft_support import wait_until_healthy

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.state import PROJECT
-from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.pki import certificate_profiles
 from tests.support.cluster.lab_cluster import Cluster
 
 PROTOCOLS = {2182: "zookeeper", 2888: "quorum", 3888: "quorum", 9093: "kafka", 9094: "kafka",

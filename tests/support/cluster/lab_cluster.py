@@ -22,7 +22,7 @@ from lab import fetch, lifecycle, network
 from lab.__main__ import ssh_command
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from lab.state import PROJECT, Lab
-from strongbox.roles.custody import age_identity
+from strongbox.custody import age_identity
 from tests.fake.conftest import forked_run
 from tests.support.cluster import host_proofs
 from tests.support.cluster.lab_command import traces

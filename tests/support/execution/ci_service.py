@@ -20,7 +20,7 @@ from tempfile import mkdtemp
 import yaml
 
 from lab import network
-from strongbox.project.pipelines import PIPELINES
+from strongbox.workflows.new.pipelines import PIPELINES
 from tests.support.execution.speed import HANGS_S
 
 TOKEN = "CANARY-push-token"

@@ -20,7 +20,7 @@ import pyrage
 from pyinfra.api.command import StringCommand
 from pyinfra_cli.main import main
 
-from strongbox.roles.tls.pki import ca_lifecycle
+from strongbox.pki import ca_lifecycle
 from tests.unit.tls_support import FastAge
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.host.probe_dispatcher import END, to_json_value
-from strongbox.roles.evidence.host.collect_state import HostState, Unreadable
+from strongbox.workflows.verify.host.collect_state import HostState, Unreadable
 
 
 def answer(value):

@@ -29,8 +29,8 @@ from kmip.core import enums, policy
 from kmip.services.server.engine import KmipEngine
 from kmip.services.server.session import KmipSession
 
-from strongbox.roles.custody.kmip import custody, wire
-from strongbox.roles.custody.kmip.wire import TtlvItem
+from strongbox.custody.kmip import custody, wire
+from strongbox.custody.kmip.wire import TtlvItem
 from tests.support.pki import signing_ca
 
 CREATE, ACTIVATE, REVOKE, DESTROY = 0x01, 0x12, 0x13, 0x14

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import (
 from pkcs11 import Attribute
 from pkcs11.util import ec
 
-from strongbox.roles.tls.key_services.pkcs11 import _derive_object_id
+from strongbox.pki.key_services.pkcs11 import _derive_object_id
 
 LIBRARY = "/usr/lib/softhsm/libsofthsm2.so"
 PIN = "a-pin-for-tests"

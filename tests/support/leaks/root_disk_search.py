@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from lab.__main__ import ssh_command
 from lab.corporate import RECORDINGS
 from lab.state import USER
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.settings import CustodySettings
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
+from strongbox.custody.settings import CustodySettings
 from strongbox.roles.volumes.token import parse_luks_token
 from tests.support.execution.speed import HANGS_S
 from tests.support.leaks.disk_image_search import extents

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import shlex
 
-from strongbox.roles.tls.pki import cluster_cas
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki import cluster_cas
+from strongbox.pki.certificate_profiles import CaName
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import changed
 

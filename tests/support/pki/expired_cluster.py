@@ -4,17 +4,11 @@ from __future__ import annotations
 
 import datetime
 
-from strongbox.roles.tls.pki import (
-    ca_lifecycle,
-    certificate_profiles,
-    cluster_cas,
-    keystores,
-    trust_anchor,
-)
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring
-from strongbox.roles.tls.pki.private_keys import PrivateKey
+from strongbox.pki import ca_lifecycle, certificate_profiles, cluster_cas, keystores, trust_anchor
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import CaName, IssuedLeaf
+from strongbox.pki.cluster_cas import CaKeyring
+from strongbox.pki.private_keys import PrivateKey
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import failure_output, serves
 from tests.support.pki.certificate_rotation import ROTATE, _write, renew_identities

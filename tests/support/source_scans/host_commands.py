@@ -36,7 +36,7 @@ _RUNNERS = {
 }  # fmt: skip
 _OPERATOR_ONLY = (
     "cli/", "inventory/", "operator_io/git.py", "project/", "version.py",
-    "wiring/_readiness/_signers.py",
+    "workflows/readiness/report_signers.py",
 )  # fmt: skip
 _SCANNED_ANYWAY = re.compile(
     r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history)\.py"

@@ -34,13 +34,13 @@ from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
 
 from strongbox.cli import command_reference, main
 from strongbox.cli.deploy_catalog import list_packaged_deploys
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
+from strongbox.custody.recovery_key_format import generate_recovery_key
 from strongbox.inventory.loader import read_cluster
-from strongbox.operator_io import _prompts
-from strongbox.project.host_survey import SURVEY_SCRIPT
-from strongbox.project.ssh_target import SshTarget
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.recovery_key_format import generate_recovery_key
+from strongbox.operator_io import prompts
+from strongbox.workflows.new.host_survey import SURVEY_SCRIPT
+from strongbox.workflows.new.ssh_target import SshTarget
 from tests.fake.conftest import PROJECT, forked_run
 from tests.fake.conftest import ready as ready
 from tests.support.pki import company_ca
@@ -139,10 +139,12 @@ class Shell:
         patch.chdir(root)
         patch.setattr(pyrage, "passphrase", FastAge)
         patch.setattr(testing._NamedTextIOWrapper, "isatty", lambda _: True, raising=False)
-        patch.setattr(_prompts, "confirm", lambda *_, **__: True)
-        patch.setattr(_prompts, "ask", self._answer)
+        patch.setattr(prompts, "confirm", lambda *_, **__: True)
+        patch.setattr(prompts, "ask", self._answer)
         patch.setattr(SshTarget, "run_script", _answer_script)
-        patch.setattr("strongbox.cli.adopt_query.inspect_existing_cluster", _reach_kafka)
+        patch.setattr(
+            "strongbox.workflows.adopt.existing_cluster.inspect_existing_cluster", _reach_kafka
+        )
         patch.setattr("strongbox.cli.messages.subprocess", SimpleNamespace(run=_reach_kafka))
 
     def _answer(self, prompt, default=None, **_):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from strongbox.cli.adopt_compatibility import (
+from strongbox.protocol.kafka_api import BY_DEFAULT, ConfigEntry
+from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.workflows.adopt.compatibility import (
     ExistingBroker,
     derive_new_broker_settings,
     find_cluster_join_problems,
     find_old_broker_cves,
     find_plugin_warnings,
 )
-from strongbox.protocol.kafka_api import BY_DEFAULT, ConfigEntry
-from strongbox.roles.kafka.settings import KafkaSettings
 
 OF_FILE = 4
 QUORUM = {

@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.cli.adopt_compatibility import (
+from strongbox.protocol.kafka_api import BY_DEFAULT, ConfigEntry
+from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.services.kafka_config_validation import load_config_definitions
+from strongbox.workflows.adopt.compatibility import (
     ExistingBroker,
     _describe_old_properties,
     derive_new_broker_settings,
 )
-from strongbox.protocol.kafka_api import BY_DEFAULT, ConfigEntry
-from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.services.kafka_config_validation import load_config_definitions
 
 OF_FILE = 4
 BASE = {"listeners": "PLAINTEXT://:9092", "zookeeper.connect": "zk1:2181",

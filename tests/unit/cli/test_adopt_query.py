@@ -7,11 +7,16 @@ from threading import Thread
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import adopt_query, main
-from strongbox.cli.adopt_compatibility import ExistingBroker
-from strongbox.cli.adopt_query import BrokerQueryError, ExistingCluster, inspect_existing_cluster
+from strongbox.cli import main
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import OF_TOPIC, ClusterMetadata, ConfigEntry, PartitionState
+from strongbox.workflows.adopt import existing_cluster
+from strongbox.workflows.adopt.compatibility import ExistingBroker
+from strongbox.workflows.adopt.existing_cluster import (
+    BrokerQueryError,
+    ExistingCluster,
+    inspect_existing_cluster,
+)
 from tests.unit.protocol.kafka_api_support import min_isr_answer
 
 OF_BROKERS, BY_DEFAULT = 4, 5
@@ -121,7 +126,7 @@ def test_broker_older_than_2_4_is_refused_with_advice_to_upgrade(apis):
 
 
 def test_broker_without_metadata_is_not_taken_for_an_empty_cluster(monkeypatch):
-    monkeypatch.setattr(adopt_query, "_fetch_max_metadata_version", lambda _: 0)
+    monkeypatch.setattr(existing_cluster, "_fetch_max_metadata_version", lambda _: 0)
     # No brokers, cluster ID, controller or topics.
     empty = struct.pack(">iiihiii", 1, 0, 0, -1, -1, 0, 0)
     starting = pytest.raises(BrokerQueryError, match="has not received the cluster's metadata")
@@ -135,7 +140,7 @@ def test_topics_on_disk_that_are_hidden_from_metadata_are_reported(monkeypatch):
     settings = {"listeners": ConfigEntry("listeners", "PLAINTEXT://:9092", 4)}
     brokers = {1: ExistingBroker("old1:9092", settings, sizes=sizes)}
     monkeypatch.setattr(
-        adopt_query,
+        existing_cluster,
         "inspect_existing_cluster",
         lambda _: ExistingCluster(with_more.known, with_more.settings, brokers),
     )
@@ -150,7 +155,7 @@ def test_topics_that_keep_a_lower_min_insync_replicas_are_reported(monkeypatch):
     settings = {"zookeeper.connect": ConfigEntry("zookeeper.connect", "zk1:2181", 4)}
     brokers = {1: ExistingBroker("old1:9092", settings)}
     weak = ExistingCluster(found([]).known, {"orders": own, "clicks": own, "bills": []}, brokers)
-    monkeypatch.setattr(adopt_query, "inspect_existing_cluster", lambda _: weak)
+    monkeypatch.setattr(existing_cluster, "inspect_existing_cluster", lambda _: weak)
     result = CliRunner().invoke(main, ["adopt", "old1:9092"])
     assert "clicks, orders: the topic-level min.insync.replicas=1 is kept" in result.stderr
 
@@ -163,29 +168,31 @@ def test_old_controllers_are_checked_for_accepting_new_voters(monkeypatch, level
         assert only_tries
         raise ProtocolError("restart 2")
 
-    monkeypatch.setattr(adopt_query, "_fetch_max_metadata_version", lambda _: level)
-    monkeypatch.setattr(adopt_query, "upgrade_kraft_version", refuses)
-    assert re.fullmatch(why, adopt_query._explain_new_voter_rejection(bytes))
+    monkeypatch.setattr(existing_cluster, "_fetch_max_metadata_version", lambda _: level)
+    monkeypatch.setattr(existing_cluster, "upgrade_kraft_version", refuses)
+    assert re.fullmatch(why, existing_cluster._explain_new_voter_rejection(bytes))
 
 
 def test_voter_check_without_the_alter_acl_names_the_missing_acl(monkeypatch):
     def refuses(*_, **__):
         raise ProtocolError("Kafka answers with error 31", 31)
 
-    monkeypatch.setattr(adopt_query, "_fetch_max_metadata_version", lambda _: 33)
-    monkeypatch.setattr(adopt_query, "upgrade_kraft_version", refuses)
+    monkeypatch.setattr(existing_cluster, "_fetch_max_metadata_version", lambda _: 33)
+    monkeypatch.setattr(existing_cluster, "upgrade_kraft_version", refuses)
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
         with (
             pytest.raises(BrokerQueryError, match="and Alter the cluster"),
-            adopt_query._connect_to_broker(address) as a,
+            existing_cluster._connect_to_broker(address) as a,
         ):
-            adopt_query._explain_new_voter_rejection(a)
+            existing_cluster._explain_new_voter_rejection(a)
 
 
 def test_topics_whose_configs_cannot_be_read_are_reported():
     answer = min_isr_answer({"orders": ("2", OF_TOPIC), "salaries": (None, 29)})
-    settings = dict(adopt_query._fetch_topic_settings(lambda _: answer, ["orders", "salaries"]))
+    settings = dict(
+        existing_cluster._fetch_topic_settings(lambda _: answer, ["orders", "salaries"])
+    )
     assert settings.keys() == {"orders"}
     names = ("orders", "salaries", "__consumer_offsets")
     known = ClusterMetadata({}, 1, [PartitionState(topic, 0, 1, [1], [1]) for topic in names])

@@ -16,12 +16,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
 
 from strongbox.cli import main
 from strongbox.operator_io import atomic_write
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import keystores, name_constraints
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls import ca_chain, crypto_assets, expiry_report
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import keystores, name_constraints
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.settings import TlsSettings
 from tests.support.pki.company_ca import (
     ANY_DEPTH,
     DAY,

@@ -15,9 +15,9 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from strongbox.cli import main
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.certificate_profiles import CLIENT_AUTH, SERVER_AUTH, CaName
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import keystores
+from strongbox.pki.certificate_profiles import CLIENT_AUTH, SERVER_AUTH, CaName
 from tests.support.execution.speed import HANGS_S
 from tests.support.key_services import vault
 from tests.support.pki.company_ca import ANY_DEPTH, DAY, ISSUING, NOW, ROOT, CompanyCa

@@ -14,17 +14,17 @@ from strongbox.cli import main
 from strongbox.engine.settings import SettingsError
 from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
 from strongbox.operator_io import atomic_write
-from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import (
+from strongbox.pki import (
     anchor_conversions,
     ca_lifecycle,
     ca_passphrase,
     keystores,
     revoked_clients,
 )
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaKeyring, RotationStage
+from strongbox.pki.settings import TlsSettings
+from strongbox.roles.messages import signing_keys
 from tests.support.pki import signing_ca
 from tests.unit.ca_directory import (
     NOW,

@@ -19,9 +19,9 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from strongbox.operator_io.certificate_parser import CertificateFileError, read_certificates
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.external_ca import ExternalCaError
 from strongbox.roles.tls import ca_chain
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.external_ca import ExternalCaError
 from tests.support.pki.company_ca import (
     ANY_DEPTH,
     DAY,

@@ -9,12 +9,13 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import certs_report, main
+from strongbox.cli import main
 from strongbox.roles.tls.expiry_report import (
     CertificateLocation,
     CertificateReport,
     CertificateStatus,
 )
+from strongbox.workflows.certs import expiry_formats
 from tests.unit.tls_support import NOW, make_cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -58,7 +59,7 @@ def overview(name="internal"):
 
 def test_metrics_are_valid_prometheus_text_with_escaped_labels():
     """Each metric has one TYPE line, before its samples. Label values may contain any character."""
-    lines = certs_report.format_certificate_metrics(overview('odd "name"\\\n')).splitlines()
+    lines = expiry_formats.format_certificate_metrics(overview('odd "name"\\\n')).splitlines()
     assert len({line.rpartition(" ")[0] for line in lines}) == len(lines), "Prometheus takes none"
     described = ""
     for line in lines:
@@ -75,13 +76,13 @@ def test_metrics_are_valid_prometheus_text_with_escaped_labels():
 
 
 def test_same_fix_is_listed_once():
-    assert certs_report.list_certificate_fixes(overview()) == ["do this"]
+    assert expiry_formats.list_certificate_fixes(overview()) == ["do this"]
 
 
 def test_certificate_names_are_not_interpreted_as_console_markup(monkeypatch):
     # Importing the real module would monkey-patch threading for all later tests.
     looks = SimpleNamespace(collect_certificates=lambda *_: overview("Bank [/root] :key:"))
-    monkeypatch.setitem(sys.modules, "strongbox.cli.certs_query", looks)
+    monkeypatch.setitem(sys.modules, "strongbox.workflows.certs.certificate_listing", looks)
     assert "Bank [/root] :key:" in CliRunner().invoke(main, ["certs", "any.py"]).output
 
 
@@ -90,12 +91,12 @@ def test_metrics_file_is_replaced_atomically_and_is_world_readable(tmp_path):
     path.write_text("before")
     mask = os.umask(0o077)
     try:
-        certs_report.write_metrics_file(path, "after")
+        expiry_formats.write_metrics_file(path, "after")
     finally:
         os.umask(mask)
     assert path.read_text() == "after"
     assert stat.S_IMODE(path.stat().st_mode) == 0o644
     with pytest.raises(UnicodeEncodeError):
-        certs_report.write_metrics_file(path, "\ud800")
+        expiry_formats.write_metrics_file(path, "\ud800")
     assert path.read_text() == "after"
     assert list(tmp_path.iterdir()) == [path]

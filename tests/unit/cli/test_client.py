@@ -10,10 +10,11 @@ import pytest
 from lab.load import read_properties
 from strongbox.cli import common
 from strongbox.engine.tls_port_spec import LOGIN
+from strongbox.pki import issued_client_certs, keystores
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
-from strongbox.roles.tls.pki import issued_client_certs, keystores
-from strongbox.wiring import broker_inputs, verification_inputs
+from strongbox.wiring import broker_inputs
 from strongbox.wiring.shared_role_inputs import authentication_problems
+from strongbox.workflows.verify import verification_inputs
 from tests.support.pki import signing_ca
 from tests.unit.cli.client_support import LISTENERS, as_released
 from tests.unit.cli.client_support import site as site

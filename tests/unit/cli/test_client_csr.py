@@ -14,20 +14,20 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.pki import cluster_cas, issued_client_certs
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.private_keys import private_key_to_pem, spki_sha256
+from strongbox.pki.revoked_certificates import (
+    add_revoked_certificates,
+    identify_certificate,
+)
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.expiry_report import report_client_certificates
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.client_keys import ClientKeys
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.pki.private_keys import private_key_to_pem, spki_sha256
-from strongbox.roles.tls.pki.revoked_certificates import (
-    add_revoked_certificates,
-    identify_certificate,
-)
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from tests.support.manual.folder_files import assert_all_listed
 from tests.unit import ca_directory
 from tests.unit.ca_directory import anchor_of, snapshot

@@ -10,11 +10,11 @@ import pytest
 from cryptography import x509
 
 from strongbox.operator_io.atomic_write import lock_folder
+from strongbox.pki import revoked_certificates
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import revoked_certificates
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from tests.unit import ca_directory
 from tests.unit.ca_directory import anchor_of
 from tests.unit.cli.client_support import site as site

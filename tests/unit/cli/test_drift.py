@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from strongbox.cli.drift_check import Drift, DriftUnknownError, parse_dry_run_changes
+from strongbox.workflows.drift import Drift, DriftUnknownError, parse_dry_run_changes
 
 
 def plan(*operations):

@@ -24,18 +24,13 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from strongbox_messages.custody import age
 
 import strongbox
-from strongbox.cli import common, evidence_period_summary
+from strongbox.cli import common, evidence
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
+from strongbox.custody.recovery_drill_log import read_drill_dates, record_drill_date
+from strongbox.custody.recovery_key_format import generate_recovery_key
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.access import revocation_list
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.custody.recovery_drill_log import read_drill_dates, record_drill_date
-from strongbox.roles.custody.recovery_key_format import generate_recovery_key
-from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.evidence.report import store_report
-from strongbox.roles.evidence.stored_report_reader import find_previous_report
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import (
+from strongbox.pki import (
     ca_lifecycle,
     external_ca,
     external_crls,
@@ -45,12 +40,17 @@ from strongbox.roles.tls.pki import (
     revoked_certificates,
     trusted_csrs,
 )
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.trusted_records import TrustedRecords
+from strongbox.roles.access import revocation_list
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.volumes.erasure_log import ErasureLog, ErasureRecord
 from strongbox.system.archive_spec import ArchiveError, describe_archive, verify_local_archive
 from strongbox.wiring.shared_role_inputs import authentication_problems
+from strongbox.workflows.verify.model import CheckOutcome
+from strongbox.workflows.verify.report import store_report
+from strongbox.workflows.verify.stored_report_reader import find_previous_report
 from tests.support.manual.folder_files import CHANGES, KINDS, assert_all_listed, list_files
 from tests.support.pki import signing_ca
 from tests.support.pki.company_ca import ISSUING
@@ -317,12 +317,12 @@ WRITING_MODULES = """
     cli/ca_chain_commands cli/certs_report cli/evidence_period_summary cli/metrics
     cli/mirror_progress cli/mirror_setup cli/new_cluster project/__init__ project/pipelines
     engine/console_fingerprints engine/host_enrollment
-    roles/clients/client_bundle roles/custody/age_identity
-    roles/custody/header_backup_list roles/custody/key_backups roles/custody/recovery_drill_log
-    roles/evidence/report roles/evidence/report_signing roles/messages/signing_keys
-    roles/tls/key_services/ca_key_creation roles/tls/pki/ca_directory roles/tls/pki/ca_lifecycle
-    roles/tls/pki/external_ca roles/tls/pki/issued_client_certs roles/tls/pki/revoked_certificates
-    roles/tls/pki/trust_anchor roles/volumes/erasure_log
+    roles/clients/client_bundle custody/age_identity
+    custody/header_backup_list custody/key_backups custody/recovery_drill_log
+    workflows/verify/report workflows/verify/report_signing roles/messages/signing_keys
+    pki/key_services/ca_key_creation pki/ca_directory pki/ca_lifecycle
+    pki/external_ca pki/issued_client_certs pki/revoked_certificates
+    pki/trust_anchor roles/volumes/erasure_log
 """
 
 
@@ -349,7 +349,7 @@ def copies(tmp_path_factory):
         patch.setattr(pyrage, "passphrase", FastAge)
         recipient = age.create_identity(top / "anna.age")
         folder = None
-        for module in (common, evidence_period_summary):
+        for module in (common, evidence):
             patch.setattr(module, "read_cluster", lambda _: folder.cluster)
         for name in ("forged", "current"):  # the attacker even knows the passphrase
             work.mkdir()

@@ -13,8 +13,8 @@ from confluent_kafka import (
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.cli import mirror_progress
-from strongbox.cli.mirror_progress import (
+from strongbox.workflows.mirror import progress
+from strongbox.workflows.mirror.progress import (
     ClusterClient,
     PartitionRange,
     find_unmirrored_ranges,
@@ -28,7 +28,7 @@ PARTS = [PartitionRange(0, 0, 2)]
 @pytest.fixture
 def side(monkeypatch):
     def make(**answers):
-        monkeypatch.setattr(mirror_progress, "Consumer", lambda _: SimpleNamespace(**answers))
+        monkeypatch.setattr(progress, "Consumer", lambda _: SimpleNamespace(**answers))
         return ClusterClient("east", {})
 
     return make
@@ -77,14 +77,14 @@ def test_mirror_lag_is_printed_as_json_even_if_a_cluster_is_down(side, monkeypat
         ClusterClient, "find_connection_error", lambda it: "down" * (it.name == "a")
     )
     (file := tmp_path / "client").touch()
-    lines = mirror_progress.report_lag_or_set_offsets(
+    lines = progress.report_lag_or_set_offsets(
         [("a", file), ("b", file)], {"a": ["orders"], "b": []}, False, as_json=True
     )
     assert json.loads(next(lines)) == [
         {"topic": "orders", "source": "a", "target": "b", "unmirrored": None,
          "last_mirrored": "2023-11-14T22:13:20+00:00"}
     ]  # fmt: skip
-    with pytest.raises(mirror_progress.CliError, match="a does not answer"):
+    with pytest.raises(progress.CliError, match="a does not answer"):
         next(lines)
 
 

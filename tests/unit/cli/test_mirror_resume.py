@@ -5,9 +5,9 @@ import json
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from strongbox.cli import mirror_progress
 from strongbox.cli.command_group import CliError
-from strongbox.cli.mirror_progress import ClusterClient, TopicResult
+from strongbox.workflows.mirror import progress
+from strongbox.workflows.mirror.progress import ClusterClient, TopicResult
 
 
 @pytest.fixture
@@ -22,11 +22,11 @@ def resume(monkeypatch, tmp_path):
             raise KafkaException(KafkaError(KafkaError.TOPIC_AUTHORIZATION_FAILED))
         return TopicResult(f"{topic}: resumed", [topic], target_end=len(topic))
 
-    monkeypatch.setattr(mirror_progress, "set_resume_offsets", set_offsets)
+    monkeypatch.setattr(progress, "set_resume_offsets", set_offsets)
     monkeypatch.setattr(ClusterClient, "find_connection_error", lambda _: "")
     client = tmp_path / "client"
     client.touch()
-    return lambda *topics: mirror_progress.report_lag_or_set_offsets(
+    return lambda *topics: progress.report_lag_or_set_offsets(
         [("east", client), ("west", client)],
         {"east": topics, "west": []},
         resume=True,

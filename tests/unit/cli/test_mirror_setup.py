@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.cli.mirror_setup import MIRROR_ACLS, _has_mirror_acls
+from strongbox.cli.mirror import MIRROR_ACLS, _has_mirror_acls
 from tests.unit.cli.client_support import as_released
 from tests.unit.cli.client_support import site as site
 from tests.unit.cli.mirror_support import mirrored as mirrored

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from strongbox.wiring._readiness.known_gaps import find_risks
+from strongbox.workflows.readiness.known_gaps import find_risks
 from tests.unit.roles.messages.bundles_support import INVENTORY, site  # noqa: F401
 
 INHERITED = {

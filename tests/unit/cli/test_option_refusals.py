@@ -3,9 +3,9 @@
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import evidence_period_summary, main
-from strongbox.cli.audit_commands import audit
-from strongbox.cli.new_project import new
+from strongbox.cli import evidence, main
+from strongbox.cli.audit import audit
+from strongbox.cli.new import new
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.audit.events_support import FILE
 from tests.unit.roles.messages.bundles_support import INVENTORY
@@ -54,7 +54,7 @@ def test_option_without_its_value_does_not_swallow_the_next(
 
 
 def test_bundle_and_evidence_commands_refuse_unusable_options(site, monkeypatch):
-    monkeypatch.setattr(evidence_period_summary, "read_cluster", site.cluster)
+    monkeypatch.setattr(evidence, "read_cluster", site.cluster)
     site.write(metrics_port=9100)
     site.client("orders")
     before = sorted(site.folder.glob("ca/*/issued/*"))

@@ -12,11 +12,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.cli import _renewal_timer, schedule
-from strongbox.cli._renewal_timer import RenewalJob, RenewalTimer
+from strongbox.cli import schedule
 from strongbox.cli.command_group import CliError
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.settings import TlsSettings
+from strongbox.workflows import renewal_timer
+from strongbox.workflows.renewal_timer import RenewalJob, RenewalTimer
 
 _JOB = RenewalJob(Path('/srv/100% "kafka"'), "inventories/$a b.py", "root", {"PATH": "/a b:/bin"})
 _SERVICE = "strongbox-renew-payments.service"
@@ -50,9 +51,9 @@ def test_folder_cannot_add_lines_to_the_unit():
 def test_failed_or_missing_program_is_one_line(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     with pytest.raises(OperatorError, match="no-such-program is not installed"):
-        _renewal_timer._run_as_root(["no-such-program"])
+        renewal_timer._run_as_root(["no-such-program"])
     with pytest.raises(OperatorError, match=r"failed \(denied\)"):
-        _renewal_timer._run_as_root(["sh", "-c", "echo denied >&2; exit 1"])
+        renewal_timer._run_as_root(["sh", "-c", "echo denied >&2; exit 1"])
 
 
 def test_services_credential_replaces_the_folders_passphrase_source(tmp_path, monkeypatch):

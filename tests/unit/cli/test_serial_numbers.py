@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from strongbox.cli.serial_numbers import parse_serial
 from strongbox.operator_io.errors import OperatorError
+from strongbox.workflows.revoke.serial_numbers import parse_serial
 
 SERIAL = "c4a1770e9b3d42f08a65d1e20b7f93ac"
 DECIMAL, BYTES = int(SERIAL, 16), bytes.fromhex(SERIAL)

@@ -6,10 +6,15 @@ from dataclasses import replace
 import pytest
 
 from strongbox.cli.status import build_status_json, format_status
-from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus, list_findings
+from strongbox.engine.ssh.login_failures import advise_on_login_failure
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateStatus
-from strongbox.runtime.ssh.login_failures import advise_on_login_failure
+from strongbox.workflows.status.findings import (
+    ClusterStatus,
+    HostStatus,
+    QuorumStatus,
+    list_findings,
+)
 
 VOTERS = ["zk1", "zk2", "zk3"]
 HOSTS = [

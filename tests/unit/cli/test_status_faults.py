@@ -13,10 +13,11 @@ import pytest
 from click.testing import CliRunner
 
 from lab.state import PROJECT
-from strongbox.cli import main, status_findings
-from strongbox.cli.status_findings import FindingId, list_findings
+from strongbox.cli import main
 from strongbox.operator_io.suggested_commands import CommandForm
 from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateStatus
+from strongbox.workflows.status import findings as status_findings
+from strongbox.workflows.status.findings import FindingId, list_findings
 from tests.scenarios import status_faults_support as table
 from tests.scenarios.status_faults_support import FAULTS, HEALTHY, observe
 
@@ -76,7 +77,7 @@ def test_fault_is_named_with_its_severity_and_its_commands_parse(name):
 def test_fault_has_the_documented_exit_code_also_beside_a_note(name, monkeypatch):
     observed = replace(FAULTS[name].observed, uncommitted={"": ["ca/lab"]})
     query = SimpleNamespace(collect_status=lambda *_: observed)
-    monkeypatch.setitem(sys.modules, "strongbox.cli.status_query", query)
+    monkeypatch.setitem(sys.modules, "strongbox.workflows.status.observation", query)
     result = CliRunner().invoke(main, ["status", _FORM.inventory], catch_exceptions=False)
     code = {"note": 0, "unknown": 1, "warning": 2, "critical": 2}[FAULTS[name].severity]
     has_drift = FAULTS[name].finding.endswith(".outdated")
@@ -91,7 +92,7 @@ def test_fault_has_the_documented_exit_code_also_beside_a_note(name, monkeypatch
 )
 def test_notes_exit_with_2_on_request(changes, code, monkeypatch):
     query = SimpleNamespace(collect_status=lambda *_: observe(**changes))
-    monkeypatch.setitem(sys.modules, "strongbox.cli.status_query", query)
+    monkeypatch.setitem(sys.modules, "strongbox.workflows.status.observation", query)
     assert CliRunner().invoke(main, ["status", _FORM.inventory]).exit_code == 0
     assert (
         CliRunner().invoke(main, ["status", _FORM.inventory, "--fail-on-notes"]).exit_code == code

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.cli.status_findings import HostStatus, QuorumStatus, list_findings
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.revocation_plan import describe_unenforced_revocations
+from strongbox.workflows.status.findings import HostStatus, QuorumStatus, list_findings
 from tests.scenarios.status_faults_support import HEALTHY, observe
 
 _LAGGING = {

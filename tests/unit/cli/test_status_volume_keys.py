@@ -6,15 +6,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.cli._status_services import _find_key_problems
-from strongbox.cli.status_findings import list_findings
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.operations import find_header_deviations
 from strongbox.roles.volumes.plan import VolumeRefusal
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.roles.volumes.token import ObservedVolumeKeys
+from strongbox.workflows.status.findings import list_findings
+from strongbox.workflows.status.service_state import _find_key_problems
 from tests.scenarios.status_faults_support import observe
 from tests.unit.simulated_volume import SimulatedVolume
 from tests.unit.volumes_support import VOLUME

@@ -10,13 +10,13 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.cli.status import format_status
-from strongbox.cli.status_findings import list_findings
-from strongbox.operator_io._problem import Problem
+from strongbox.operator_io.problem import Problem
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateStatus
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.revocation_plan import describe_unenforced_revocations
+from strongbox.workflows.status.findings import list_findings
 from tests.scenarios.status_faults_support import HEALTHY, observe
 
 _WORDINGS = [
@@ -34,7 +34,7 @@ def run_status(tmp_path, monkeypatch):
 
     def run(observed):
         query = SimpleNamespace(collect_status=lambda *_: observed)
-        monkeypatch.setitem(sys.modules, "strongbox.cli.status_query", query)
+        monkeypatch.setitem(sys.modules, "strongbox.workflows.status.observation", query)
         arguments = ["status", str(inventory), "--json"]
         result = CliRunner().invoke(main, arguments, catch_exceptions=False)
         return result.exit_code, json.loads(result.stdout)

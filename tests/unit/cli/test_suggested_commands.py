@@ -178,7 +178,7 @@ def list_messages():
     """Return each text in the source that names a deploy or INVENTORY, with x for its values."""
     texts = set()
     for path in PACKAGE.rglob("*.py"):
-        if "project" in path.relative_to(PACKAGE).parts:
+        if "new" in path.relative_to(PACKAGE).parts:
             continue
         if path.name in ("suggested_commands.py", "command_reference.py", "run_deploy.py"):
             continue

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.pki import issued_client_certs, revoked_certificates
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.clients import delivery
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from tests.unit.ca_directory import load, snapshot
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.messages.bundles_support import INVENTORY

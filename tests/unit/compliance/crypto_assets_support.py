@@ -2,8 +2,8 @@
 
 import ssl
 
-from strongbox.roles.evidence.model import HostInspection
-from strongbox.roles.evidence.report import VerificationReport
+from strongbox.workflows.verify.model import HostInspection
+from strongbox.workflows.verify.report import VerificationReport
 from tests.unit.roles.evidence.checks_support import declared, host_state, seen
 from tests.unit.roles.evidence.port_scan_support import strict
 from tests.unit.tls_support import NOW

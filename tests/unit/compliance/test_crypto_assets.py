@@ -19,18 +19,14 @@ from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol import tls_hello
 from strongbox.roles.connectors.crypto_assets import list_connector_assets
 from strongbox.roles.connectors.settings import ConnectorsSettings
-from strongbox.roles.evidence import (
-    ssh_assets,
-    stored_report_reader,
-    tls_port_crypto_assets,
-)
-from strongbox.roles.evidence.facts import fetch_tls_support
-from strongbox.roles.evidence.host import cipher_suites, peer_tls_port_scan
-from strongbox.roles.evidence.report import store_report
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
-from strongbox.wiring.role_assets import ASSET_SOURCES
+from strongbox.workflows.verify import ssh_assets, stored_report_reader, tls_port_crypto_assets
+from strongbox.workflows.verify.facts import fetch_tls_support
+from strongbox.workflows.verify.host import cipher_suites, peer_tls_port_scan
+from strongbox.workflows.verify.report import store_report
+from strongbox.workflows.verify.role_assets import ASSET_SOURCES
 from tests.support.execution.speed import HANGS_S
 from tests.support.hosts.call_replies import call_locally
 from tests.support.hosts.simulated_calls import local_host

@@ -21,22 +21,14 @@ from strongbox.compliance.crypto_assets import (
     collect_assets,
 )
 from strongbox.compliance.cryptoperiods import Cryptoperiods, today_utc
+from strongbox.custody import age_identity
+from strongbox.custody.aws_kms import shared_kms_key
+from strongbox.custody.crypto_assets import list_wrapping_keys
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody import age_identity
-from strongbox.roles.custody.aws_kms import shared_kms_key
-from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.evidence.key_age import check_key_ages, render_rotation_due_metrics
-from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.evidence.report import print_report, store_report
+from strongbox.pki import ca_lifecycle, certificate_profiles, cluster_cas, issued_client_certs
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.private_keys import KeyType, generate_private_key
 from strongbox.roles.tls import crypto_assets
-from strongbox.roles.tls.pki import (
-    ca_lifecycle,
-    certificate_profiles,
-    cluster_cas,
-    issued_client_certs,
-)
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.private_keys import KeyType, generate_private_key
 from strongbox.roles.volumes import evidence as volume_evidence
 from strongbox.roles.volumes.crypto_assets import (
     find_keys_due_for_rotation,
@@ -45,7 +37,10 @@ from strongbox.roles.volumes.crypto_assets import (
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
-from strongbox.wiring.role_assets import ASSET_SOURCES
+from strongbox.workflows.verify.key_age import check_key_ages, render_rotation_due_metrics
+from strongbox.workflows.verify.model import CheckOutcome
+from strongbox.workflows.verify.report import print_report, store_report
+from strongbox.workflows.verify.role_assets import ASSET_SOURCES
 from tests.support.key_services.vault import ROOT, as_printed, import_key
 from tests.unit.compliance.crypto_assets_support import report
 from tests.unit.compliance.key_age_support import EVERY_KIND, THEN, judged, rotation

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from strongbox.compliance.gap_types import GapKind
-from strongbox.wiring._readiness.known_gaps import list_known_gaps
+from strongbox.workflows.readiness.known_gaps import list_known_gaps
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/known-gaps.md"
 HEADINGS = {

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.cli.deploy_catalog import list_packaged_deploys
-from strongbox.cli.run_deploy import list_deploy_settings
+from strongbox.cli.run import list_deploy_settings
 from strongbox.cli.setting_rows import list_setting_rows
 
 PROJECT = Path(__file__).resolve().parents[3]

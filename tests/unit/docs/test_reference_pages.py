@@ -87,7 +87,9 @@ def test_the_page_of_checks_lists_the_claims_that_are_checked():
 
 def test_documented_password_command_works_in_a_new_folder_and_git_ignores_the_file(tmp_path):
     (command,) = re.findall(r"`(\(umask .*\))`", (PROJECT / "docs/authentication.md").read_text())
-    (tmp_path / ".gitignore").write_text((PROJECT / "strongbox/project/gitignore").read_text())
+    (tmp_path / ".gitignore").write_text(
+        (PROJECT / "strongbox/workflows/new/gitignore").read_text()
+    )
     script = f"set -e; git init -q; {command}; test -s secrets/billing; git status --short -uall"
     result = subprocess.run(
         ["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False

@@ -16,7 +16,7 @@ from strongbox.inventory.cluster import ROLES
 from strongbox.services.role import ServiceHostRole
 from strongbox.wiring import get_host_context
 from strongbox.wiring.host_roles import build_host_roles
-from strongbox.wiring.verification_inputs import list_all_checks
+from strongbox.workflows.verify.verification_inputs import list_all_checks
 from tests.unit.wiring.clusters_support import CLUSTERS, declare_cluster
 
 PROJECT = Path(__file__).resolve().parents[3]

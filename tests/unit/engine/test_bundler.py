@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import vermin
 
+from strongbox.custody.backend_base import list_boot_unwrap_modules
 from strongbox.engine import bundler
 from strongbox.engine.bundler import bundle_definitions, bundle_program
-from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from tests.unit.engine.bundler_support import PACKAGE, SENT, STANDALONE
 

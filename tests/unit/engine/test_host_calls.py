@@ -3,7 +3,7 @@
 import pytest
 from pyinfra.api import State
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, host_call
 from tests.support.hosts.call_replies import call_locally
 from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, sleep

@@ -13,9 +13,9 @@ from pyinfra.api import Config, Inventory, State
 from strongbox.engine import host_identity, ssh_channel
 from strongbox.engine.host_identity import CONFIRM_SETTING, get_pin, prepare_pinned_hosts
 from strongbox.engine.run_options import SessionError
-from strongbox.roles.tls.pki.cluster_cas import cluster_ca_folder
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.cluster_cas import cluster_ca_folder
+from strongbox.pki.settings import TlsSettings
+from strongbox.pki.trust_anchor import locate_anchor
 from tests.support.hosts.ssh_host import SshHost
 
 PEM = serialization.Encoding.PEM

@@ -14,15 +14,15 @@ import gevent
 import pytest
 from pyinfra.connectors.util import CommandOutput
 
-from strongbox.engine import _long_run, run_options, run_session
-from strongbox.engine._long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
+from strongbox.engine import long_run, run_options, run_session
 from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
 from strongbox.engine.operations import is_host_lock_lost
 from strongbox.engine.run_options import RunOptions, SessionError
 from strongbox.roles.tls.host.run_lock import is_locked
 from strongbox.services.start_failure import StartCommand
 from strongbox.services.systemd_commands import start_unit_commands
-from strongbox.wiring.prechecks._deployed_commit import _Recorder
+from strongbox.wiring.prechecks.deployed_commit import _Recorder
 from tests.support.execution import speed
 from tests.support.hosts.ssh_host import SshHost
 
@@ -36,8 +36,8 @@ def runs(tmp_path, monkeypatch):
     for name in ("_HOLD_LOCK", "TURN_LOCK"):
         text = getattr(run_session, name).replace(run_session.LOCK, lock)
         monkeypatch.setattr(run_session, name, text)
-    monkeypatch.setattr(_long_run, "_RETRY_S", 0.01)
-    monkeypatch.setattr(_long_run, "_LOOK_INTERVAL_S", 0.001)
+    monkeypatch.setattr(long_run, "_RETRY_S", 0.01)
+    monkeypatch.setattr(long_run, "_LOOK_INTERVAL_S", 0.001)
 
     def connect():
         servers.append(SshHost(tmp_path / f"host{next(numbers)}"))
@@ -89,7 +89,7 @@ def test_one_urgent_run_at_a_time_is_admitted_and_waited_for(runs, name, monkeyp
         with pytest.raises(SessionError, match=rf"holds the lock .*\({name} since"):
             runs.begin("unlock")
         pause = SimpleNamespace(sleep=lambda _: _disconnect(urgent))
-        monkeypatch.setattr(_long_run, "gevent", pause)
+        monkeypatch.setattr(long_run, "gevent", pause)
     assert urgent.connector.strongbox_lock.closed
     with pytest.raises(SessionError, match=r"holds the lock .*move-partitions"):
         runs.begin(name)
@@ -142,9 +142,9 @@ def test_run_reconnects_unless_one_that_is_not_urgent_came_between(runs, between
         _disconnect(runs.begin(name))
     if "site" in between:
         with pytest.raises(SessionError, match=r"was disconnected \(site since .*run again"):
-            _long_run.reconnect_if_lost(move)
+            long_run.reconnect_if_lost(move)
         return
-    _long_run.reconnect_if_lost(move)
+    long_run.reconnect_if_lost(move)
     until(lambda: not runs.is_changing(), "the shared lock")
     assert not runs.is_free()
 
@@ -239,7 +239,7 @@ def test_wait_admits_nobody_while_another_host_of_the_run_works(runs, monkeypatc
             return next(looks) + 1
 
     def try_unlock():
-        until(lambda: next(looks) > 3 * _long_run._IDLE_LOOKS, "several periods")
+        until(lambda: next(looks) > 3 * long_run._IDLE_LOOKS, "several periods")
         with pytest.raises(SessionError, match="holds the lock"):
             runs.begin("unlock")
 

@@ -14,8 +14,8 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
 import strongbox
-from strongbox.engine._call_format import HostCallError
 from strongbox.engine.bundler import bundle_program
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import (
     add_to_next_prefetch,
     cached_probe_results,

@@ -5,8 +5,8 @@ import pytest
 from strongbox.engine.removed_settings import REMOVED_SWITCHES, RENAMED_SETTINGS
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES
-from strongbox.roles.evidence.model import parse_setting_name
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import verification_inputs
+from strongbox.workflows.verify.model import parse_setting_name
 from tests.unit.engine.settings_support import cluster
 from tests.unit.roles.kafka.settings_support import PROVIDER, staff
 

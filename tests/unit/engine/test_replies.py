@@ -20,8 +20,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
-from strongbox.engine._call_format import CallPayload, HostCallError
 from strongbox.engine.call_codec import MAX_REPLY_BYTES
+from strongbox.engine.call_format import CallPayload, HostCallError
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.host_calls import HostCall
 from tests.support.execution.preloaded import run_preloaded

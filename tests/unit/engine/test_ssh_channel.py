@@ -9,7 +9,7 @@ import gevent
 import pytest
 
 from strongbox.engine import run_session, ssh_channel, ssh_frame, sudo
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.run_options import SessionError

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.host_calls import host_call
 from strongbox.entry_points.host import private_files, service_probe

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine import _ansible_names
+from strongbox.engine import ansible_names
 from strongbox.engine.settings import CommonSettings, SettingsError, find_unknown_keys
-from strongbox.inventory._repeated_declarations import (
+from strongbox.inventory.cluster import ROLES
+from strongbox.inventory.repeated_declarations import (
     find_imported_settings,
     find_repeated_declarations,
 )
-from strongbox.inventory.cluster import ROLES
 from strongbox.roles.access.settings import AccessSettings, find_regex_like_prefixes
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services.dynamic_settings import find_overridden_fallbacks
@@ -65,7 +65,7 @@ def test_deliberate_override_gives_no_warning(source):
 
 def test_shipped_files_repeat_nothing():
     for folder in ("group_data", "inventories"):
-        for file in [*PROJECT.glob(f"{folder}/*.py"), *PROJECT.glob(f"*/project/{folder}/*.py")]:
+        for file in [*PROJECT.glob(f"{folder}/*.py"), *PROJECT.glob(f"*/workflows/new/{folder}/*.py")]:
             assert find_repeated_declarations(ast.parse(file.read_text())) == [], file
 
 
@@ -158,7 +158,7 @@ def test_name_from_ansible_with_a_roles_prefix_gets_the_same_advice_from_the_rol
 
 def test_counterparts_of_ansibles_names_exist():
     keys = {key for role in ROLES for key in role.field_names_by_key()}
-    assert all(it in keys or it.startswith("ssh_") for _, it in _ansible_names._SETTINGS)
+    assert all(it in keys or it.startswith("ssh_") for _, it in ansible_names._SETTINGS)
 
 
 @pytest.mark.parametrize(

@@ -4,16 +4,16 @@ import json
 
 import pytest
 
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.evidence_settings import EvidenceSettings
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.ebs.settings import EbsSettings
-from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from tests.unit.tls_support import canary
 

@@ -10,15 +10,13 @@ import pytest
 from strongbox.migrations import ca_manifests
 from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
 from strongbox.migrations.signed_statement import parse_signed_statement
+from strongbox.pki import ca_lifecycle
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaError, CaKeyring, RotationStage
+from strongbox.pki.private_keys import KeyType
+from strongbox.pki.trust_anchor import TrustError
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import (
-    ca_lifecycle,
-)
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaError, CaKeyring, RotationStage
-from strongbox.roles.tls.pki.private_keys import KeyType
-from strongbox.roles.tls.pki.trust_anchor import TrustError
 from tests.unit import ca_directory
 from tests.unit.ca_directory import (
     NOW,

@@ -3,9 +3,9 @@
 import pytest
 
 from strongbox.operator_io.unattended_command import find_last_error_line
-from strongbox.roles.evidence.library_scan import LibraryScanner
-from strongbox.roles.tls.pki.external_csr_signer import SignerError, make_external_signer
-from strongbox.roles.tls.settings import ExternalSigner
+from strongbox.pki.external_csr_signer import SignerError, make_external_signer
+from strongbox.pki.settings import ExternalSigner
+from strongbox.workflows.verify.library_scan import LibraryScanner
 
 
 @pytest.mark.parametrize(

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.cli import drift_check
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.operator_io import _child_process, secret_source
+from strongbox.engine.ssh.config import ResolvedSshConfig
+from strongbox.operator_io import child_process, secret_source
 from strongbox.operator_io.git import run_git
 from strongbox.operator_io.secret_source import SecretError, run_secret_command
-from strongbox.project.ssh_target import SshTarget
-from strongbox.roles.evidence.library_scan import LibraryScanner
-from strongbox.runtime.ssh.config import ResolvedSshConfig
 from strongbox.system.package_managers import run_package_tool
+from strongbox.workflows import drift
+from strongbox.workflows.new.ssh_target import SshTarget
+from strongbox.workflows.verify.library_scan import LibraryScanner
 from tests.support.execution.daemon import Daemon
 from tests.support.execution.speed import HANGS_S
 
@@ -34,7 +34,7 @@ _CALLERS = {
 def test_daemon_with_a_commands_pipes_is_neither_awaited_nor_killed(
     tmp_path, monkeypatch, program, call
 ):
-    monkeypatch.setattr(_child_process, "_LATE_OUTPUT_S", 0)
+    monkeypatch.setattr(child_process, "_LATE_OUTPUT_S", 0)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     with Daemon(tmp_path) as daemon:
         (tmp_path / program).write_text(f"#!/bin/sh\n{daemon.start}; echo user canary\n")
@@ -44,16 +44,16 @@ def test_daemon_with_a_commands_pipes_is_neither_awaited_nor_killed(
 
 
 def test_drift_does_not_wait_for_a_daemon_of_its_dry_run(tmp_path, monkeypatch):
-    monkeypatch.setattr(drift_check, "_run_pyinfra_and_exit", lambda it: os.execvp("sh", it))
-    monkeypatch.setattr(drift_check, "_TICK_S", 0.01)
+    monkeypatch.setattr(drift, "_run_pyinfra_and_exit", lambda it: os.execvp("sh", it))
+    monkeypatch.setattr(drift, "_TICK_S", 0.01)
     with Daemon(tmp_path) as daemon:
         words = ["sh", "-c", f"{daemon.start}; echo plan; exit 3"]
-        assert drift_check._run_pyinfra(words) == (3, "plan\n", "")
+        assert drift._run_pyinfra(words) == (3, "plan\n", "")
         assert daemon.is_running()
 
 
 def test_secret_from_a_filter_that_outlives_the_command_is_complete(monkeypatch):
-    monkeypatch.setattr(_child_process, "_LATE_OUTPUT_S", HANGS_S)
+    monkeypatch.setattr(child_process, "_LATE_OUTPUT_S", HANGS_S)
     script = "printf can; (while kill -0 $$ 2>&-; do sleep 0.01; done; printf ary) &"
     assert run_secret_command(("sh", "-c", script), "passphrase") == b"canary"
 

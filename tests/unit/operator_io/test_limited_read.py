@@ -12,10 +12,10 @@ PACKAGE = Path(strongbox.__file__).parent
 # These read only files of the package or the kernel, or they run on hosts.
 UNLIMITED = """
     cli/manual engine/bundler engine/operations operator_io/disk_cache project/__init__
-    project/pipelines protocol/connection roles/connectors/plugins roles/custody/aws_regions
-    roles/custody/backend_support roles/ebs/facts roles/hardening/heap_dump_destination
+    project/pipelines protocol/connection roles/connectors/plugins custody/aws_regions
+    custody/backend_support roles/ebs/facts roles/hardening/heap_dump_destination
     roles/metrics/files roles/metrics/monitoring_config roles/redaction/redactor_sources
-    roles/tls/pki/ca_passphrase roles/volumes/boot/files
+    pki/ca_passphrase roles/volumes/boot/files
     roles/volumes/boot/open_at_boot roles/volumes/boot/unlock_key_server
     roles/volumes/locked_notice roles/volumes/scripts/__init__ services/_broker_defaults
     services/kafka_config_validation services/start_trial version

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.operator_io.secret_source import (
     SecretError,
     SecretSource,
@@ -15,12 +16,11 @@ from strongbox.operator_io.secret_source import (
     read_secret_text,
     run_secret_command,
 )
+from strongbox.pki.external_csr_signer import SignerError, make_external_signer
+from strongbox.pki.key_services.pkcs11_pin import read_pin
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.audit import evidence
-from strongbox.roles.evidence.library_scan import LibraryScanner
-from strongbox.roles.evidence.settings import EvidenceSettings
-from strongbox.roles.tls.key_services.pkcs11_pin import read_pin
-from strongbox.roles.tls.pki.external_csr_signer import SignerError, make_external_signer
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.workflows.verify.library_scan import LibraryScanner
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.messages.bundles_support import INVENTORY
 

@@ -8,7 +8,7 @@ import pytest
 from strongbox.cli.command_group import CliError
 from strongbox.cli.new_dialog import Dialog
 from strongbox.operator_io.errors import OperatorError
-from strongbox.project.host_survey import HostSurvey, parse_survey
+from strongbox.workflows.new.host_survey import HostSurvey, parse_survey
 
 LONG = "kafka#.europe-west4-a.c.example-payments-production-123456.internal"
 EC2 = "ec2-203-0-113-#.eu-west-1.compute.amazonaws.com"

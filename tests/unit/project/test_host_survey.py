@@ -6,11 +6,11 @@ import pytest
 
 from strongbox.cli.command_group import CliError
 from strongbox.cli.new_dialog import Dialog, format_proposal
-from strongbox.project.declaration import NewHost
-from strongbox.project.host_survey import parse_survey
-from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.volumes.settings import Volume
-from strongbox.services.host._resources import Resources
+from strongbox.services.host.resources import Resources
+from strongbox.workflows.new.declaration import NewHost
+from strongbox.workflows.new.host_survey import parse_survey
+from strongbox.workflows.new.ssh_target import SshTarget
 
 AZURE = "by-id/nvme-MSFT_NVMe_Accelerator_v1.0_SN:_000001"
 GOOGLE = "by-id/nvme-nvme_card-pd_nvme_card-pd"

@@ -10,7 +10,7 @@ from threading import Thread
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.project.kafka_archive import ArchiveSource
+from strongbox.workflows.new.kafka_archive import ArchiveSource
 
 CA = "basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign"
 

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from click.testing import CliRunner
 from packaging.requirements import Requirement
 
-from strongbox import project
-from strongbox.cli.new_project import new
+from strongbox.cli.new import new
+from strongbox.workflows import new as project
 
 PROJECT = Path(__file__).parents[3]
 

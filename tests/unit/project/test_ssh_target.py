@@ -4,7 +4,7 @@ import pytest
 
 from strongbox.cli.new_dialog import parse_by_host
 from strongbox.operator_io.errors import OperatorError
-from strongbox.project.ssh_target import SshTarget
+from strongbox.workflows.new.ssh_target import SshTarget
 
 
 @pytest.mark.parametrize(

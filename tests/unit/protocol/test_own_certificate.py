@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import pytest
 
+from strongbox.pki import certificate_profiles as profiles
+from strongbox.pki import keystores
 from strongbox.protocol.connection import make_tls_client_context, trust_own_certificate
-from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import keystores
 from tests.support.key_services.vault import server_side
 from tests.support.pki.company_ca import DAY, ISSUING, NOW
 from tests.unit.tls_support import CLUSTER, make_authority, pem

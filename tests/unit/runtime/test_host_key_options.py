@@ -8,10 +8,10 @@ from threading import Event, Thread
 import paramiko
 import pytest
 
-from strongbox.project.ssh_target import SshTarget, UnknownHostKeyError
-from strongbox.runtime.ssh import client as ssh_client
-from strongbox.runtime.ssh import known_hosts
-from strongbox.runtime.ssh.login_failures import advise_on_login_failure
+from strongbox.engine.ssh import client as ssh_client
+from strongbox.engine.ssh import known_hosts
+from strongbox.engine.ssh.login_failures import advise_on_login_failure
+from strongbox.workflows.new.ssh_target import SshTarget, UnknownHostKeyError
 
 KEY, SECOND_KEY, OTHER_KEY = (paramiko.ECDSAKey.generate(bits=it) for it in (256, 384, 256))
 

@@ -6,7 +6,7 @@ import pytest
 from paramiko import SSHException
 from paramiko.hostkeys import HostKeyEntry
 
-from strongbox.runtime.ssh.known_hosts import load_known_hosts
+from strongbox.engine.ssh.known_hosts import load_known_hosts
 
 A = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIzZ0voyysx1RdIbd8foGyT3ByMUCqTu6iXQCDGDPP5I"
 B = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJXrySH7jpQDzINzBQH5SuzifeZ1cKz/6vlCE8tRu46+"

@@ -5,8 +5,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
+from strongbox.custody.settings import CUSTODIANS
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from strongbox.roles.custody.settings import CUSTODIANS
 from strongbox.roles.hardening import heap_dump_destination
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.volumes.boot import files as boot

@@ -4,7 +4,7 @@ import pytest
 
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.runtime.revocation import _is_revoked
+from strongbox.workflows.revoke.host_certificates import _is_revoked
 
 START = 1_800_000_000
 # The CA's expiry has cut the lifetime, so it does not show the backdating.

@@ -12,15 +12,15 @@ from types import SimpleNamespace
 import paramiko
 import pytest
 
+from strongbox.engine.ssh import client as ssh_client
+from strongbox.engine.ssh import known_hosts
+from strongbox.engine.ssh.client import OpenSshClient
+from strongbox.engine.ssh.login_failures import advise_on_login_failure
+from strongbox.engine.ssh.transport import LimitedTransport
 from strongbox.operator_io.errors import OperatorError
-from strongbox.project.ssh_aliases import render_ssh_entries
-from strongbox.project.ssh_target import SshTarget
-from strongbox.roles.evidence import ssh_assets
-from strongbox.runtime.ssh import client as ssh_client
-from strongbox.runtime.ssh import known_hosts
-from strongbox.runtime.ssh.client import OpenSshClient
-from strongbox.runtime.ssh.login_failures import advise_on_login_failure
-from strongbox.runtime.ssh.transport import LimitedTransport
+from strongbox.workflows.new.ssh_aliases import render_ssh_entries
+from strongbox.workflows.new.ssh_target import SshTarget
+from strongbox.workflows.verify import ssh_assets
 
 WEAK = re.compile(r"sha1|md5|cbc|ssh-rsa|ssh-dss")
 # The login key is short, as paramiko tests its primes at each login.

@@ -17,9 +17,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import dsa
 
-from strongbox.runtime.ssh import client as ssh_client
-from strongbox.runtime.ssh import known_hosts
-from strongbox.runtime.ssh.client import OpenSshClient
+from strongbox.engine.ssh import client as ssh_client
+from strongbox.engine.ssh import known_hosts
+from strongbox.engine.ssh.client import OpenSshClient
 
 
 @pytest.fixture(autouse=True)
@@ -264,7 +264,7 @@ with paramiko.SSHClient() as client:
     "start",
     [
         "",
-        "from strongbox.runtime.ssh import client; client.install_ssh_client()",
+        "from strongbox.engine.ssh import client; client.install_ssh_client()",
         "import pyinfra_cli.main, strongbox",
     ],
     ids=["paramiko alone fails", "cluster", "another project"],

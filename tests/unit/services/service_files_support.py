@@ -3,10 +3,10 @@
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.connect import files as connect_files
 from strongbox.roles.controller import files as controller_files
 from strongbox.roles.kafka import files as kafka_files
-from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.zookeeper import files as zookeeper_files
 from tests.unit.roles.connect import files_support
 from tests.unit.roles.controller import files_support as controller_support

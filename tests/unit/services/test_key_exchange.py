@@ -15,12 +15,12 @@ from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
 from strongbox.roles.clients.standalone.check_key_exchange import requires_hybrid_key_exchange
-from strongbox.roles.evidence import evaluate, tls_port_checks
-from strongbox.roles.evidence.host import peer_tls_port_scan
-from strongbox.roles.evidence.model import CheckOutcome, HostInspection
 from strongbox.services.host import hybrid_support_probe
 from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchangePeer, find_hybrid_lockouts
+from strongbox.workflows.verify import evaluate, tls_port_checks
+from strongbox.workflows.verify.host import peer_tls_port_scan
+from strongbox.workflows.verify.model import CheckOutcome, HostInspection
 from tests.support.execution.speed import HANGS_S
 from tests.unit.roles.clients.check_connection_support import check, made
 from tests.unit.roles.clients.check_connection_support import cluster as cluster

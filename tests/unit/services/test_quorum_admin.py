@@ -6,13 +6,13 @@ from functools import partial
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
+from strongbox.pki.keystores import StoreType
 from strongbox.protocol import kafka_api
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import QuorumReplica
-from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.broker_controller_common import QuorumAccess
 from strongbox.services.host import quorum_admin
 from strongbox.services.host.readiness import StartWait

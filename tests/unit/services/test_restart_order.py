@@ -6,13 +6,13 @@ import pytest
 
 from strongbox.roles.ebs import deploy as ebs
 from strongbox.roles.ebs.reencryption_plan import ReencryptionStep
-from strongbox.roles.evidence import canary_crash_proof
-from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
 from strongbox.services.restart_order import (
     TurnCandidate,
     choose_next_servers_to_restart,
     predict_restart_sequence,
 )
+from strongbox.workflows.verify import canary_crash_proof
+from strongbox.workflows.verify.canary_crash_proof import CrashTestBroker
 from tests.unit.roles.evidence.checks_support import declared
 
 NAMES = "abcde"

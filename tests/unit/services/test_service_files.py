@@ -11,7 +11,7 @@ import pytest
 
 import strongbox
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.pki.keystores import StoreType
 from strongbox.services.java_service import UnitGuard, keystores_digest_command
 from tests.unit.host_files import LOG, properties, written
 from tests.unit.services.service_files_support import SERVICES

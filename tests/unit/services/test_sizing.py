@@ -7,8 +7,8 @@ import pytest
 
 from strongbox.roles.kafka.deploy import _describe_undersized_defaults
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker
-from strongbox.services import _sizing
-from strongbox.services.host._resources import RESOURCES_SCRIPT, Resources, parse_resources
+from strongbox.services import sizing
+from strongbox.services.host.resources import RESOURCES_SCRIPT, Resources, parse_resources
 from strongbox.services.record_size_limit import choose_default_limit
 from strongbox.wiring import get_host_context
 from tests.unit.wiring.clusters_support import declare_cluster
@@ -44,13 +44,13 @@ def test_script_reports_the_lowest_limits(tmp_path, is_container, limits, expect
 )
 def test_heaps_follow_the_nominal_memory(memory_mib, broker, shared, dedicated):
     host = Resources(memory_mib, 2)
-    assert _sizing.choose_broker_heap(host) == broker
-    assert [_sizing.choose_controller_heap(host, it) for it in (True, False)] == [shared, dedicated]
+    assert sizing.choose_broker_heap(host) == broker
+    assert [sizing.choose_controller_heap(host, it) for it in (True, False)] == [shared, dedicated]
 
 
 @pytest.mark.parametrize("heap", ["1g", "2g", "4g", "6g"])
 def test_many_cores_do_not_lower_the_record_size_limit(heap):
-    threads = _sizing.choose_broker_threads(Resources(64_000, 128), heap)
+    threads = sizing.choose_broker_threads(Resources(64_000, 128), heap)
     assert choose_default_limit([(heap, threads)]) >= choose_default_limit([("1g", {})])
 
 

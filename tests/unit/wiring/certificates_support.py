@@ -2,7 +2,7 @@
 
 import datetime
 
-from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.pki import certificate_profiles
 from tests.unit.tls_support import YEAR, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)

@@ -4,20 +4,20 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.connect.host.group_members import WorkerMembers
 from strongbox.roles.controller.host.controller_probes import ObservedController
-from strongbox.roles.evidence.evaluate import evaluate_check
-from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.services import lifecycle
-from strongbox.wiring import cluster_members
 from strongbox.wiring.host_context import get_host_context
+from strongbox.workflows.verify import cluster_members
+from strongbox.workflows.verify.evaluate import evaluate_check
+from strongbox.workflows.verify.model import CheckOutcome
 from tests.unit.roles.evidence.outcomes_support import declare
 
 FINDING, UNKNOWN, OFF, HOLDS = CheckOutcome

@@ -7,10 +7,10 @@ import pytest
 from pyrage import x25519
 
 from strongbox.engine.settings import SettingsError
+from strongbox.pki import certificate_profiles, issued_client_certs
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.access import revocation_list
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.system.archive_spec import checksum_list_path
 from strongbox.wiring import get_host_context
 from strongbox.wiring.connect_worker_inputs import rest_api_principals

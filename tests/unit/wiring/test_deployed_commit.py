@@ -8,7 +8,7 @@ import pytest
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.run_options import RunOptions
-from strongbox.wiring.prechecks import _deployed_commit, stale_folder
+from strongbox.wiring.prechecks import deployed_commit, stale_folder
 
 _CLOCK = itertools.count(1_800_000_000, 60)
 MISSING = "which this branch does not have"
@@ -30,12 +30,12 @@ def commit(folder, name, text="1"):
 
 
 def deploy(folder):
-    record = _deployed_commit._inspect_folder(folder).format_record()
+    record = deployed_commit._inspect_folder(folder).format_record()
     return dict(line.split("=") for line in record.splitlines())
 
 
 def lacks(folder, record):
-    return _deployed_commit._inspect_folder(folder).describe_missing(record)
+    return deployed_commit._inspect_folder(folder).describe_missing(record)
 
 
 def pull(folder, source):
@@ -126,14 +126,14 @@ def test_damaged_record_stops_nothing(ann, bob, damage):
 def test_folder_without_a_commit_is_not_compared(ann, tmp_path):
     git(tmp_path, "init", "new")
     (ann / "untracked").mkdir()
-    for folder in (tmp_path, tmp_path / "new", ann / "untracked", _deployed_commit._SOURCE):
-        assert _deployed_commit._inspect_folder(folder) is None
+    for folder in (tmp_path, tmp_path / "new", ann / "untracked", deployed_commit._SOURCE):
+        assert deployed_commit._inspect_folder(folder) is None
 
 
 def test_failure_of_git_is_a_warning(ann, monkeypatch, caplog):
-    monkeypatch.setattr(_deployed_commit, "once_per_run", lambda _, warn: warn())
+    monkeypatch.setattr(deployed_commit, "once_per_run", lambda _, warn: warn())
     monkeypatch.setenv("PATH", "")
-    assert _deployed_commit._inspect_folder(ann) is None
+    assert deployed_commit._inspect_folder(ann) is None
     assert "could not check that this clone has the last deployed commit" in caplog.text
 
 
@@ -150,7 +150,7 @@ def written(monkeypatch):
             new.update({name: dict(line.split("=") for line in lines) for name in names})
 
         for name, stand_in in {
-            "find_clone": lambda: _deployed_commit._inspect_folder(folder),
+            "find_clone": lambda: deployed_commit._inspect_folder(folder),
             "get_run_options": RunOptions,
             "once_per_run": lambda _, compute: compute(),
             "_compare_all_hosts": lambda *_: results,
@@ -178,7 +178,7 @@ def test_edits_that_a_renewal_applies_stop_nobody_but_are_noticed(ann, bob, writ
     (ann / "all.py").write_text("2")
     record = written(ann, True, host=deploy(bob))["host"]
     assert not lacks(bob, record)
-    assert not _deployed_commit._inspect_folder(bob).has_settings_of(record)
+    assert not deployed_commit._inspect_folder(bob).has_settings_of(record)
     assert not written(ann, True, host=deploy(ann))
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.common.host import os_feature_trials, os_restrictions

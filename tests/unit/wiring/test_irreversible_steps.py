@@ -10,7 +10,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.services import unfinished_step
-from strongbox.wiring._phases import migration_status, takeover_status
+from strongbox.wiring.phases import migration_status, takeover_status
 from tests.unit.roles.adoption.plan_support import rendered_properties
 from tests.unit.wiring.migration_support import declare
 

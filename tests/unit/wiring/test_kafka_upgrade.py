@@ -8,7 +8,7 @@ import pytest
 from strongbox.roles.access.host.usage_log import UsageLog, UsageRecord
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker, has_kafka_3_classpath
 from strongbox.roles.kafka.kafka_4_client_compat import find_kafka_4_client_problem
-from strongbox.services._broker_defaults import describe_changed_defaults
+from strongbox.services.broker_defaults import describe_changed_defaults
 from strongbox.wiring.prechecks import kafka_4_client_warnings
 from tests.unit.wiring.migration_support import declare
 

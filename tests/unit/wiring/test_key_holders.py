@@ -7,9 +7,9 @@ import pytest
 from pyrage import x25519
 
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.custody.crypto_assets import list_wrapping_keys
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.settings import CustodySettings
 from strongbox.wiring import get_host_context
 from tests.support.key_services.vault import ROOT
 from tests.unit.compliance.crypto_assets_support import report

@@ -8,9 +8,9 @@ import pytest
 from strongbox.compliance.gap_types import GapKind, Severity
 from strongbox.engine.host.identity_files import IN_TPM, extract_certificate, generate_identity
 from strongbox.inventory.cluster import ROLES
-from strongbox.roles.tls.pki import trust_anchor
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.wiring._readiness.known_gaps import find_risks, list_known_gaps
+from strongbox.pki import trust_anchor
+from strongbox.pki.trusted_records import TrustedRecords
+from strongbox.workflows.readiness.known_gaps import find_risks, list_known_gaps
 from tests.unit.inventory.shared_hosts_support import KRAFT, declare_shared
 
 GAPS = {gap.id: gap for gap in list_known_gaps()}

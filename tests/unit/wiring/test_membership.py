@@ -4,7 +4,7 @@ import pytest
 
 from strongbox.roles.kafka import settings as kafka_settings
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
-from strongbox.wiring._membership import (
+from strongbox.wiring.membership import (
     Evidence,
     InventoryHost,
     Membership,

@@ -11,8 +11,8 @@ from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls import checks
 from strongbox.roles.tls.expiry_report import find_unresponsive_ports
 from strongbox.wiring import get_host_context
-from strongbox.wiring._phases import migration_status
-from strongbox.wiring.verification_inputs import build_expected_hosts
+from strongbox.wiring.phases import migration_status
+from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 from tests.unit.wiring.migration_support import declare
 
 # The minimal broker properties from which each migration phase is recognised.

@@ -4,12 +4,12 @@ import pyrage
 import pytest
 from pyinfra import state
 
+from strongbox.pki import trust_anchor
+from strongbox.pki.ca_lifecycle import create_initial_cas
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import CaName
 from strongbox.protocol.scram import derive_credential
 from strongbox.roles.kafka.operations import select_credentials_to_send
-from strongbox.roles.tls.pki import trust_anchor
-from strongbox.roles.tls.pki.ca_lifecycle import create_initial_cas
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.wiring import get_host_context
 from tests.unit.inventory.shared_hosts_support import declare_shared
 from tests.unit.tls_support import NOW, FastAge, canary

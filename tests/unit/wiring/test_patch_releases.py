@@ -16,7 +16,7 @@ from strongbox.system.archive_spec import describe_archive
 from strongbox.wiring import get_host_context
 from strongbox.wiring.prechecks.replaced_class_precheck import _digest_local_classes
 from strongbox.wiring.shared_role_inputs import archive_problems, build_log_redactor
-from strongbox.wiring.verification_inputs import list_weaker_settings
+from strongbox.workflows.verify.verification_inputs import list_weaker_settings
 from tests.unit.wiring.clusters_support import declare_cluster
 
 KRAFT = ("controllers", "brokers", "connect")

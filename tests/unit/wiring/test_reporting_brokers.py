@@ -8,7 +8,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.moves.admin_client import BrokerRelay, ObservedAssignment
 from strongbox.services.host.zookeeper_migration_state import ZookeeperMigrationState
-from strongbox.wiring._phases import migration_status, takeover_status
+from strongbox.wiring.phases import migration_status, takeover_status
 from tests.unit.wiring.migration_support import declare
 
 OLD = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092}}

@@ -13,8 +13,8 @@ from strongbox.roles.hardening import role as hardening_role
 from strongbox.system.distros import DISTROS
 from strongbox.wiring import get_host_context, host_roles
 from strongbox.wiring.audit_log_dirs import audit_dirs_by_host, optional_audit_dirs
-from strongbox.wiring.role_checks import list_forbidden_keys
-from strongbox.wiring.verification_inputs import build_expected_hosts
+from strongbox.workflows.verify.role_checks import list_forbidden_keys
+from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 from tests.unit.inventory.shared_hosts_support import declare_shared
 from tests.unit.roles.evidence.outcomes_support import DISK, RECIPIENT
 

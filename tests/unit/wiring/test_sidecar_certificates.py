@@ -12,10 +12,10 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from strongbox.pki import certificate_profiles, keystores, private_keys
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
-from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
 from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.wiring import get_host_context
 from tests.support.execution.speed import HANGS_S

@@ -8,7 +8,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.wiring import get_host_context
-from strongbox.wiring.verification_inputs import parse_unit_java_command
+from strongbox.workflows.verify.verification_inputs import parse_unit_java_command
 from tests.unit.host_files import written
 from tests.unit.wiring.migration_support import declare
 

@@ -9,7 +9,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.protocol.codec import ProtocolError
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.moves.admin_client import BrokerRelay
-from strongbox.wiring._phases import takeover_status
+from strongbox.wiring.phases import takeover_status
 from tests.unit.wiring.migration_support import declare
 
 _JOINS = {

@@ -7,12 +7,12 @@ import pytest
 
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.roles.audit.files import forwarder_keystore_path
-from strongbox.roles.evidence.host import collect_state
 from strongbox.roles.hardening.files import RESTORE_SYSCTLS, render_hardening_files
 from strongbox.roles.hardening.settings import HardeningSettings
 from strongbox.roles.metrics.files import exporter_directory_paths
 from strongbox.roles.volumes.files import GUARD
 from strongbox.wiring import get_host_context
+from strongbox.workflows.verify.host import collect_state
 from tests.unit.inventory.shared_hosts_support import declare_shared
 from tests.unit.roles.evidence.outcomes_support import DISK, RECIPIENT
 

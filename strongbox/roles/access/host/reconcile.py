@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import CallError
-from strongbox.operator_io._change import Change, describe_unapproved, list_unmarked_lines
+from strongbox.operator_io.change import Change, describe_unapproved, list_unmarked_lines
 from strongbox.protocol.any_server_query import (
     ServerConnection,
     fetch_cluster_metadata,

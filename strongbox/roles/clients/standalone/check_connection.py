@@ -35,8 +35,7 @@ from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memory_pem_path
 from strongbox.protocol.kafka_api import HEARTBEAT, metadata_request, parse_metadata
 from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
-from strongbox.roles.clients.standalone._age_identity import RECIPIENTS_COMMENT, check_age_identity
-from strongbox.roles.clients.standalone._not_checked import NotChecked
+from strongbox.roles.clients.standalone.age_identity import RECIPIENTS_COMMENT, check_age_identity
 from strongbox.roles.clients.standalone.check_key_exchange import (
     check_client_hybrid_support,
     python_lacks_hybrid_error,
@@ -54,6 +53,7 @@ from strongbox.roles.clients.standalone.framework_files import (
     suggest_bundle_file,
 )
 from strongbox.roles.clients.standalone.java_pem_keys import find_java_key_problem
+from strongbox.roles.clients.standalone.not_checked import NotChecked
 from strongbox.roles.clients.standalone.oauth import (
     MECHANISM,
     ClientSetupError,

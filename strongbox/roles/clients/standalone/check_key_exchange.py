@@ -16,7 +16,7 @@ from strongbox.protocol.tls_hello import (
     HYBRID_GROUPS,
     probe_key_exchange_group,
 )
-from strongbox.roles.clients.standalone._not_checked import NotChecked
+from strongbox.roles.clients.standalone.not_checked import NotChecked
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
 from strongbox.services.host.hybrid_support_probe import program_offers_hybrid_kex
 

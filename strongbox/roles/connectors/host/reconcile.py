@@ -14,7 +14,7 @@ from typing import TypeVar
 from urllib.parse import quote
 
 from strongbox.engine.host.probe_helpers import CallError
-from strongbox.operator_io._change import Change, describe_unapproved, list_unmarked_lines
+from strongbox.operator_io.change import Change, describe_unapproved, list_unmarked_lines
 from strongbox.operator_io.secret_definition import (
     MASK,
     embeds_secret,

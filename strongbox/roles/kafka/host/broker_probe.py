@@ -12,8 +12,8 @@ from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import BROKER, DYNAMIC, Transport, fetch_configs
-from strongbox.services.host._resources import Resources, read_resources
 from strongbox.services.host.dynamic_config import DynamicSetting, fetch_own_dynamic_settings
+from strongbox.services.host.resources import Resources, read_resources
 from strongbox.services.host.service_state import (
     ServiceState,
     read_common_service_state,

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from strongbox.engine.host.probe_helpers import CallError
-from strongbox.operator_io._change import Change, describe_unapproved
+from strongbox.operator_io.change import Change, describe_unapproved
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import (
     PATIENCE_S,

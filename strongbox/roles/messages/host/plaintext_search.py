@@ -18,9 +18,9 @@ from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.kafka_api import DELAY, ClusterMetadata, KafkaApi, Transport
 from strongbox.protocol.partition_offsets import EARLIEST, LATEST, fetch_partition_offsets
 from strongbox.protocol.record_batches import fetch_batches
-from strongbox.roles.messages._streams_framing import unwrap_messages
 from strongbox.roles.messages.host.record_sampler import FRAMED_BYTES
 from strongbox.roles.messages.host.refusal_probe import BrokerRefusals, probe_refusals
+from strongbox.roles.messages.streams_framing import unwrap_messages
 
 _MAGIC_AND_VERSION = b"\xf8SB\x01"
 _TOPIC_IDS = KafkaApi(

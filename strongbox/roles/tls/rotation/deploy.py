@@ -20,7 +20,8 @@ from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.tls._outdated_folder import describe_change_beyond_renewal
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.deploy import (
     preload_ca_private_keys,
@@ -49,10 +50,16 @@ from strongbox.roles.tls.missed_renewals import (
     record_missed_renewals,
 )
 from strongbox.roles.tls.operations import find_wrong_store_permissions, write_key_and_trust_stores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.roles.tls.outdated_folder import describe_change_beyond_renewal
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.rotation import operations, plan_table
+from strongbox.roles.tls.rotation.ca_plan import (
+    CaRotationForecast,
+    CaRotationState,
+    RotationStep,
+    StoreRef,
+    simulate_ca_rotation,
+)
 from strongbox.roles.tls.rotation.operations import run_on_operator_machine
 from strongbox.roles.tls.rotation.participants import (
     RotationHosts,
@@ -61,13 +68,6 @@ from strongbox.roles.tls.rotation.participants import (
     list_unused_ca_generations,
     load_cas_and_clients,
     load_rotation_participants,
-)
-from strongbox.roles.tls.rotation.plan import (
-    CaRotationForecast,
-    CaRotationState,
-    RotationStep,
-    StoreRef,
-    simulate_ca_rotation,
 )
 from strongbox.roles.tls.rotation.settings import CertRotationMode
 from strongbox.roles.tls.store_specs import HostCertificates

@@ -13,6 +13,8 @@ import click
 from pyinfra import host
 
 from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
+from strongbox.pki.cluster_cas import ClusterCas
+from strongbox.pki.name_constraints import describe_forbidden_names
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
 from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
@@ -23,8 +25,6 @@ from strongbox.roles.tls.keystore_planning import (
     plan_host_keystore_actions,
 )
 from strongbox.roles.tls.operations import write_key_and_trust_stores
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas
-from strongbox.roles.tls.pki.name_constraints import describe_forbidden_names
 from strongbox.roles.tls.rotation.deploy import recover_expired_cas, run_once_on_operator_machine
 from strongbox.roles.tls.rotation.operations import _announce_unused_cas
 from strongbox.roles.tls.rotation.participants import (

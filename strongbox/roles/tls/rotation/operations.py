@@ -9,23 +9,23 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine._approval import postpone_if_unattended
+from strongbox.engine.approval import postpone_if_unattended
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, warn_of_destructive_change
 from strongbox.engine.run_options import split_option_value
+from strongbox.pki import ca_lifecycle
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.key_services.ca_key_creation import format_key_destroy_instructions
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.facts import fetch_keystores_uncached
-from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.operations import get_shared_ca_keyring
-from strongbox.roles.tls.pki import ca_lifecycle
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.rotation.ca_plan import COMPANY_ROOT, SIEM, CaRotationState
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
-from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM, CaRotationState
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.host.service_state import ServiceState
 

@@ -10,24 +10,24 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 
 from strongbox.engine.run_options import is_essential_run
-from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
-from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
-from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import (
+from strongbox.pki import cluster_cas, issued_client_certs
+from strongbox.pki.certificate_profiles import (
     CaName,
     audit_forwarder_cert_spec,
     get_common_name,
 )
-from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.pki.revoked_certificates import (
+from strongbox.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.revoked_certificates import (
     RevokedCertificatesError,
     is_certificate_revoked,
     list_known_revocations,
 )
-from strongbox.roles.tls.rotation.plan import (
+from strongbox.roles.tls.host.certificate_uses import CertificateUse
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
+from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
+from strongbox.roles.tls.rotation.ca_plan import (
     COMPANY_ROOT,
     EXTERNAL_GENERATION,
     SIEM,

@@ -11,10 +11,10 @@ from rich.table import Table
 
 from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
 from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
-from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.pki.certificate_profiles import CaName, get_common_name
+from strongbox.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.rotation.plan import (
+from strongbox.roles.tls.rotation.ca_plan import (
     COMPANY_ROOT,
     SIEM,
     CaRotationForecast,

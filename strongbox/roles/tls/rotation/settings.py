@@ -13,7 +13,7 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from strongbox.engine.settings import Names, RoleSettings
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki.certificate_profiles import CaName
 
 
 class CertRotationMode(StrEnum):

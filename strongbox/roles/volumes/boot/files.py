@@ -10,10 +10,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.custody.backend_base import BootUnwrapConfig
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.engine.host_calls import HostCall, host_call
-from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.host.credential_trial import CredentialTrial, try_credential
 from strongbox.system.distros import PackageNeed

@@ -10,6 +10,7 @@ from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.custody.protocol import CustodyError
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host.tpm_state import require_usable_tpm
 from strongbox.engine.host_calls import CallCommand, host_call
@@ -23,7 +24,6 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes.boot import files
 from strongbox.services.start_failure import StartAttempt, StartCommand
 

@@ -135,7 +135,7 @@ def load_config(path: str) -> KeyServiceConfig:
             custody=data.get("custody")
             or {
                 "scheme": "aws-kms",
-                "module": "strongbox.roles.custody.kms_unwrap_on_host",
+                "module": "strongbox.custody.kms_unwrap_on_host",
                 "settings": data,
             },
             retry_first_s=float(data.get("retry_first_s", 0.25)),
@@ -265,7 +265,7 @@ def make_key_unwrapper(config: KeyServiceConfig) -> Callable[[BootVolume], bytes
     it would not.
     """
     sys.path.insert(0, config.custody.get("modules", MODULES))
-    protocol = importlib.import_module("strongbox.roles.custody.protocol")
+    protocol = importlib.import_module("strongbox.custody.protocol")
     module = importlib.import_module(config.custody["module"])
     identity = Path(os.environ.get("CREDENTIALS_DIRECTORY", ""), IDENTITY)
     scheme = config.custody["scheme"]

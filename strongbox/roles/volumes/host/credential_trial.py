@@ -40,7 +40,7 @@ def try_credential(trial: CredentialTrial, modules: bytes, credential: bytes) ->
 
 
 def try_credential_file(trial: CredentialTrial, path: str) -> None:
-    protocol = importlib.import_module("strongbox.roles.custody.protocol")
+    protocol = importlib.import_module("strongbox.custody.protocol")
     client = importlib.import_module(trial.module)
     context = protocol.KeyContext(trial.cluster, trial.host, trial.volume, "volume")
     try:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import gzip
 from collections.abc import Callable, Mapping, Sequence
 
+from strongbox.custody.header_backup_list import HeaderBackupList
+from strongbox.custody.key_backup_file import KeyBackupMetadata
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import CustodyError
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.header_backup_list import HeaderBackupList
-from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes.erasure_log import ErasureLog, ErasureRecord
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (

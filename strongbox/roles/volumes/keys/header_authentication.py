@@ -13,10 +13,10 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from strongbox.custody.header_backup_list import HeaderBackupList
+from strongbox.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.header_backup_list import HeaderBackupList
-from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
-from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from strongbox.operator_io._problem import Problem
-from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
-from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.custody.key_backup_file import KeyBackupMetadata
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.operator_io.problem import Problem
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
     ANY_KEY,
@@ -27,8 +27,8 @@ from strongbox.roles.volumes.header_digest_check import (
     pin_of,
 )
 from strongbox.roles.volumes.keys import header_authentication
-from strongbox.roles.volumes.keys._key_access import KeyAccess
 from strongbox.roles.volumes.keys.header_authentication import NotAuthenticError, PinAdoptionPlan
+from strongbox.roles.volumes.keys.key_access import KeyAccess
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.plan import FOR_A_NEW_HOST
 from strongbox.roles.volumes.token import Purpose, Token

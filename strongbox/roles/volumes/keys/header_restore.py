@@ -8,12 +8,11 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Any
 
+from strongbox.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import CustodyAway, CustodyError
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import CustodyAway, CustodyError
-from strongbox.roles.volumes._refusal_reasons import SUBSTITUTION_PAGE
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
@@ -41,6 +40,7 @@ from strongbox.roles.volumes.luks2_header import (
     get_mandatory_requirements,
     parse_header_backup,
 )
+from strongbox.roles.volumes.refusal_reasons import SUBSTITUTION_PAGE
 from strongbox.roles.volumes.scripts import ScriptError
 from strongbox.roles.volumes.token import Purpose, seen
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from strongbox.roles.custody.key_backup_file import KeyBackupError
-from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.custody.key_backup_file import KeyBackupError
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import list_volume_key_digests
 from strongbox.roles.volumes.keys import header_authentication, plan, reencrypt

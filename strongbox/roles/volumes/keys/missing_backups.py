@@ -6,9 +6,9 @@ leaves the host one announcement ahead of the folder, which is not counted here.
 
 from __future__ import annotations
 
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import WrappedKey
 from strongbox.engine.run_options import is_urgent_run
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import BACKUP, RETIRED
 from strongbox.roles.volumes.keys.header_authentication import (

@@ -28,23 +28,22 @@ from strongbox.engine.operations import (
     require_fact,
     should_print_changes,
 )
-from strongbox.operator_io._change import Change
-from strongbox.operator_io._problem import Problem
+from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
+from strongbox.operator_io.problem import Problem
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.trusted_header_digests import write_rotation_requests
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, losses, plan, reencrypt
-from strongbox.roles.volumes.keys._reencryption_wait import (
-    follow_reencryption,
-    wait_for_earlier_reencryption,
-)
 from strongbox.roles.volumes.keys.erasure_record import build_unfinished_record
 from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import KeyGoal
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
+from strongbox.roles.volumes.keys.reencryption_wait import (
+    follow_reencryption,
+    wait_for_earlier_reencryption,
+)
 from strongbox.roles.volumes.keys.script_runner import (
     KeyAction,
     format_volume_error,
@@ -59,6 +58,7 @@ from strongbox.roles.volumes.keys.step_executor import (
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import OLDER_SNAPSHOTS, make_volume_state_probe
 from strongbox.roles.volumes.plan import VolumeAction, VolumeRefusal, is_open_with_other_key
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
 T = TypeVar("T")

@@ -23,8 +23,8 @@ from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.problem import Problem
 from strongbox.roles.volumes.header_digest_check import BACKUP
 from strongbox.roles.volumes.token import KEYSLOTS, ObservedVolumeKeys, Purpose, Token
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.custody import recovery_drill_log
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, pin_of
 from strongbox.roles.volumes.keys.header_authentication import parse_stored_header_pin

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
+from strongbox.custody.key_backup_file import HEADER
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.key_backup_file import HEADER
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.host.luks_keyslots import begin_reencryption, resume_reencryption

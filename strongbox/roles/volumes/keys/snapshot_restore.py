@@ -25,7 +25,7 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.engine.run_options import require_on_command_line
-from strongbox.operator_io._change import Change
+from strongbox.operator_io.change import Change
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys import losses
 from strongbox.roles.volumes.keys.header_restore import SnapshotHeader, update_header_of_snapshot

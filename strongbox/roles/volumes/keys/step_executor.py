@@ -12,12 +12,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from strongbox.custody import recovery_key_format
+from strongbox.custody.key_backup_file import KeyBackupMetadata
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import Custody, CustodyAway, CustodyError
 from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody import recovery_key_format
-from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
     BACKUP,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from strongbox.engine._call_format import HostCallError
 from strongbox.engine.call_codec import INCOMPLETE
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.host.block_device import DiskBusyError, DiskChangedError, WrongKeyError

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine._call_format import NoResponseError
+from strongbox.engine.call_format import NoResponseError
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import query_access_listing
 

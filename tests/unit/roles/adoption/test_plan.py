@@ -37,7 +37,7 @@ from strongbox.roles.moves.admin_client import ObservedAssignment
 from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.wiring import get_host_context
-from strongbox.wiring._phases import takeover_status
+from strongbox.wiring.phases import takeover_status
 from tests.unit.protocol.kafka_api_support import answered, cluster_answer, min_isr_answer
 from tests.unit.roles.adoption.plan_support import rendered_properties
 from tests.unit.wiring.migration_support import declare

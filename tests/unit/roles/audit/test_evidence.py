@@ -12,7 +12,7 @@ import pytest
 from strongbox.compliance.check_types import (
     InspectionError,
 )
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.roles.audit import checks, evidence
 from strongbox.roles.audit.checkpoints import Checkpoint
 from strongbox.roles.audit.host import journal_recorder, log_status
@@ -27,8 +27,8 @@ from strongbox.roles.audit.host.log_status import (
 from strongbox.roles.audit.host.search import EventFilter, search_audit_logs
 from strongbox.roles.audit.remote_chain import verify_remote_chain
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.redaction.rules import load_redaction_rules
+from strongbox.workflows.verify.evaluate import evaluate_check
 from tests.support.hosts.simulated_calls import local_host
 from tests.unit.roles.audit.evidence_support import EVENT, RIGHT, results
 from tests.unit.roles.audit.evidence_support import host as host

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 from rich.console import Console
 
-from strongbox.cli.audit_commands import audit
+from strongbox.cli.audit import audit
 from strongbox.cli.common import build_table
 from strongbox.roles.audit import event_format, exported_event_parser
 from strongbox.roles.audit.host import search

@@ -10,11 +10,11 @@ import pytest
 
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import SettingsError
+from strongbox.pki import certificate_profiles, keystores
 from strongbox.roles.audit import files
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import AuditHostRole
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.tls.pki import certificate_profiles, keystores
 from strongbox.wiring import get_host_context, shared_role_inputs
 from tests.unit.roles.access.settings_support import cluster
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster

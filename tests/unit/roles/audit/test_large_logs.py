@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.roles.audit import evidence
 from strongbox.roles.audit.host import event_fields, log_files, log_status
 from strongbox.roles.audit.host.hash_chain import verify_log_chain

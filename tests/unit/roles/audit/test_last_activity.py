@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.audit_commands import audit
+from strongbox.cli.audit import audit
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit.host.last_activity import search_last_activity
 from tests.support.hosts.call_replies import call_locally
@@ -44,8 +44,8 @@ def run(tmp_path, monkeypatch):
                 name: search(name, events, wanted) for name, events in hosts.items()
             }
         )
-        monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", query)
-        monkeypatch.setattr("strongbox.cli.audit_query", query, raising=False)
+        monkeypatch.setitem(sys.modules, "strongbox.workflows.audit_search", query)
+        monkeypatch.setattr("strongbox.workflows.audit_search", query, raising=False)
         (tmp_path / "inventory.py").touch()
         options = ["--last-activity", *words, "-i", str(tmp_path / "inventory.py")]
         return CliRunner().invoke(audit, options)

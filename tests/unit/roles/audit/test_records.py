@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.audit_commands import audit
+from strongbox.cli.audit import audit
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import ChainReport, verify_export_chains
@@ -119,8 +119,8 @@ def test_check_fails_for_an_unreachable_host_or_one_without_events(monkeypatch, 
     hosts = {"one": verify_export_chains(map(parse_event, LINES), {}), "two": other}
     # The module itself would patch the standard library under the tests' own processes.
     asked = SimpleNamespace(check_host_chains=lambda inventory, checkpoints: hosts)
-    monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
-    monkeypatch.setattr("strongbox.cli.audit_query", asked, raising=False)
+    monkeypatch.setitem(sys.modules, "strongbox.workflows.audit_search", asked)
+    monkeypatch.setattr("strongbox.workflows.audit_search", asked, raising=False)
     (tmp_path / "inventory.py").touch()
     done = CliRunner().invoke(audit, ["check", "-i", str(tmp_path / "inventory.py")])
     assert done.exit_code == 1 and "hash chain intact" in done.output

@@ -7,7 +7,7 @@ import zlib
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit import remote_chain
 from strongbox.roles.audit.host import log_pages

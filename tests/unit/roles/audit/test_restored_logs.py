@@ -6,7 +6,7 @@ import shutil
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.audit_commands import audit
+from strongbox.cli.audit import audit
 from strongbox.roles.audit.event_format import describe_event_loss
 from strongbox.roles.audit.host.event_fields import parse_reported_event_loss
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter

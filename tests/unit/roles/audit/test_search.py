@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli.audit_commands import audit
+from strongbox.cli.audit import audit
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import EventLoss
@@ -45,8 +45,8 @@ def run(tmp_path, monkeypatch, files):
                 "a": verify_folder_hash_chains(folders, checkpoints)
             },
         )
-        monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)
-        monkeypatch.setattr("strongbox.cli.audit_query", asked, raising=False)
+        monkeypatch.setitem(sys.modules, "strongbox.workflows.audit_search", asked)
+        monkeypatch.setattr("strongbox.workflows.audit_search", asked, raising=False)
         (tmp_path / "inventory.py").touch()
         done = CliRunner().invoke(audit, [*words, "-i", str(tmp_path / "inventory.py")])
         return done.exit_code, done.output

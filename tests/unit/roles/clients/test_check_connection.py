@@ -14,20 +14,20 @@ from contextlib import contextmanager
 
 import pytest
 
+from strongbox.pki import certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.keystores import (
+    StoreType,
+    build_store_paths,
+    encode_pem_certificates,
+    encode_pem_keystore,
+)
 from strongbox.protocol.kafka_api import ClusterMetadata
 from strongbox.roles.clients.client_bundle import (
     LIBRDKAFKA,
 )
 from strongbox.roles.clients.standalone.check_connection import ClientSetupError, load_client_config
 from strongbox.roles.kafka.layout import ListenerStores
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.keystores import (
-    StoreType,
-    build_store_paths,
-    encode_pem_certificates,
-    encode_pem_keystore,
-)
 from tests.support.execution.speed import HANGS_S
 from tests.support.pki import signing_ca
 from tests.unit.protocol.kafka_api_support import cluster_answer

@@ -17,6 +17,11 @@ import pytest
 from cryptography import x509
 
 from strongbox.operator_io.secret_source import Secret
+from strongbox.pki import certificate_profiles, issued_client_certs, keystores
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaError
+from strongbox.pki.keystores import StoreType
+from strongbox.pki.trust_anchor import TrustError
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
@@ -28,11 +33,6 @@ from strongbox.roles.clients.client_bundle import (
     ScramLogin,
     create_bundle,
 )
-from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaError
-from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.trust_anchor import TrustError
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.unit.roles.tls.keystores_support import Files, handshake
 from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster, with_anchor

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.common._background_tasks import evaluate_tasks
-from strongbox.roles.common.host import _background_tasks
+from strongbox.roles.common.background_tasks import evaluate_tasks
+from strongbox.roles.common.host import background_tasks
 from strongbox.services.host.disk_failures import DiskFailure
 
 _NOW = 100_000
@@ -41,12 +41,12 @@ def host(monkeypatch, tmp_path):
         "time": SimpleNamespace(monotonic=lambda: _NOW),
         "Path": lambda path: tmp_path / Path(path).name,
     }.items():
-        monkeypatch.setattr(_background_tasks, name, value)
+        monkeypatch.setattr(background_tasks, name, value)
     return SimpleNamespace(files=files, started=started, outdated=outdated, failures=failures)
 
 
 def check():
-    return evaluate_tasks(_background_tasks.probe_background_tasks())
+    return evaluate_tasks(background_tasks.probe_background_tasks())
 
 
 def test_tasks_that_succeed_pass(host):

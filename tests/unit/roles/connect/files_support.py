@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from strongbox.engine.settings import CommonSettings
+from strongbox.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.connect.files import ConnectHost, ConnectWorker
 from strongbox.roles.connect.settings import ConnectSettings
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from tests.unit.host_files import LOG
 
 COMMON = CommonSettings(cluster="payments", hostname="connect1.test", addresses=("10.0.0.1",))

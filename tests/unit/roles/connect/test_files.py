@@ -8,6 +8,7 @@ import pytest
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.connect.files import (
     expected_start_digests,
     render_worker_files,
@@ -23,7 +24,6 @@ from strongbox.roles.connect.rest_access import (
     describe_revocation_file,
 )
 from strongbox.roles.connect.restart_safety import find_worker_restart_refusal
-from strongbox.roles.tls.pki.keystores import StoreType
 from tests.support.hosts.call_replies import call_locally
 from tests.unit.host_files import properties, written
 from tests.unit.roles.connect.files_support import WORKER, host

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.connect.host import worker_probes
 from strongbox.roles.connect.host.readiness_check import wait_until_worker_healthy

@@ -8,8 +8,8 @@ from typing import ClassVar
 
 import pytest
 
-from strongbox.roles.tls.pki import certificate_profiles, keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki import certificate_profiles, keystores
+from strongbox.pki.certificate_profiles import CaName
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 
 

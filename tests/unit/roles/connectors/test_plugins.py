@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.operations import install_archive_commands
 from strongbox.roles import connectors

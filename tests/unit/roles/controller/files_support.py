@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from strongbox.engine.settings import CommonSettings
+from strongbox.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.controller.files import (
     STORE,
     ControllerHost,
@@ -10,7 +11,6 @@ from strongbox.roles.controller.files import (
     render_controller_files,
 )
 from strongbox.roles.controller.settings import ControllerSettings
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.broker_controller_common import QuorumAccess
 from tests.unit.host_files import LOG, written
 from tests.unit.roles.kafka.files_support import PEM, PKCS12

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.controller.settings import problems
 from strongbox.roles.kafka.files import render_broker_files, render_server_properties
 from strongbox.roles.kafka.supported_releases import KAFKA_4
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import UnitGuard
 from strongbox.wiring.controller_inputs import _inherited_broker_settings

@@ -7,10 +7,10 @@ from typing import Any
 from click.testing import CliRunner
 
 from strongbox.cli import main
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.key_backups import KeyBackupStore
 
 
 @dataclass

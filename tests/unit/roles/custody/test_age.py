@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyrage import x25519
 
+from strongbox.custody import age_identity
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.protocol import CustodyError, WrappedKey
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody import age_identity
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.protocol import CustodyError, WrappedKey
 from tests.support.execution.thorough import examples
 from tests.unit.custody_support import CONTEXT, local
 from tests.unit.tls_support import canary

@@ -9,10 +9,10 @@ from botocore import exceptions as failures
 from botocore.exceptions import ClientError
 from botocore.stub import Stubber
 
-from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.aws_kms import AwsKmsCustody
-from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
-from strongbox.roles.custody.protocol import CustodyAway, CustodyError, WrappedKey
+from strongbox.custody import aws_kms
+from strongbox.custody.aws_kms import AwsKmsCustody
+from strongbox.custody.mute_aws_logs import mute_aws_logging
+from strongbox.custody.protocol import CustodyAway, CustodyError, WrappedKey
 from tests.support.execution.speed import nobody
 from tests.unit.custody_support import CONTEXT, made_kms_key
 from tests.unit.tls_support import canary

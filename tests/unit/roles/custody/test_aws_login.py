@@ -3,8 +3,8 @@
 import hashlib
 import json
 
-from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.aws_kms import AwsKmsCustody
+from strongbox.custody import aws_kms
+from strongbox.custody.aws_kms import AwsKmsCustody
 from tests.support.aws.fake_kms import KEY, FakeAws
 from tests.unit.custody_support import CONTEXT
 

@@ -12,11 +12,11 @@ from moto.server import ThreadedMotoServer
 
 from strongbox.cli import common
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.custody import age_identity, recovery_key_format
+from strongbox.custody.aws_kms import AwsKmsCustody
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody import age_identity, recovery_key_format
-from strongbox.roles.custody.aws_kms import AwsKmsCustody
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
 from tests.support.execution.speed import HANGS_S
 from tests.support.key_services.kmip import Platform
 from tests.support.key_services.vault import ROOT

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.custody.backend_support import make_key_service_tls_context
-from strongbox.roles.custody.https import send_http_request
-from strongbox.roles.custody.kmip.wire import KmipClient, KmipUnavailableError
-from strongbox.roles.custody.protocol import CustodyAway
+from strongbox.custody.backend_support import make_key_service_tls_context
+from strongbox.custody.https import send_http_request
+from strongbox.custody.kmip.wire import KmipClient, KmipUnavailableError
+from strongbox.custody.protocol import CustodyAway
 from tests.support.execution.speed import HANGS_S
 from tests.support.key_services.kmip import Platform
 

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from strongbox.roles.custody import age_identity
-from strongbox.roles.custody.protocol import KEY_BYTES, CustodyError, WrappedKey
-from strongbox.roles.custody.settings import CustodySettings
+from strongbox.custody import age_identity
+from strongbox.custody.protocol import KEY_BYTES, CustodyError, WrappedKey
+from strongbox.custody.settings import CustodySettings
 from tests.support.key_services.vault import ROOT
 from tests.unit.custody_support import CONTEXT, bao, kmip_settings, made_kms_key
 

@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.custody import age_identity, key_backup_file, recovery_key_format
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.key_backups import KeyBackupError, KeyBackupStore
+from strongbox.custody.protocol import CustodyError
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody import age_identity, key_backup_file, recovery_key_format
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
-from strongbox.roles.custody.protocol import CustodyError
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import examples
 from tests.unit.custody_support import CONTEXT, UUID, local
@@ -393,9 +393,9 @@ def test_backup_store_works_under_gevent_monkey_patching(custody, folder):
         "monkey.patch_all()\n"
         "import gevent\n"
         "gevent.get_hub()\n"
-        "from strongbox.roles.custody.protocol import KeyContext\n"
-        "from strongbox.roles.custody.key_backups import KeyBackupStore\n"
-        "from strongbox.roles.custody.settings import CustodySettings\n"
+        "from strongbox.custody.protocol import KeyContext\n"
+        "from strongbox.custody.key_backups import KeyBackupStore\n"
+        "from strongbox.custody.settings import CustodySettings\n"
         f"settings = CustodySettings(recipients={custody._recipients!r})\n"
         f"records = KeyBackupStore({str(folder)!r}, settings.create_key_wrapper())\n"
         "for epoch in (1, 2):\n"

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.custody.kmip import custody as custody_module
-from strongbox.roles.custody.kmip.custody import KmipCustody
-from strongbox.roles.custody.kmip.wire import KmipKeyAttributes
-from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, CustodyError
-from strongbox.roles.custody.settings import CustodySettings
+from strongbox.custody.kmip import custody as custody_module
+from strongbox.custody.kmip.custody import KmipCustody
+from strongbox.custody.kmip.wire import KmipKeyAttributes
+from strongbox.custody.protocol import KEY_BYTES, CustodyAway, CustodyError
+from strongbox.custody.settings import CustodySettings
 from tests.support.key_services import kmip
 from tests.unit.custody_support import CONTEXT, kmip_settings
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.custody.kmip import wire
-from strongbox.roles.custody.kmip.wire import (
+from strongbox.custody.kmip import wire
+from strongbox.custody.kmip.wire import (
     ItemType,
     KmipClient,
     KmipError,

@@ -3,9 +3,9 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from strongbox.roles.custody import kms_policy
-from strongbox.roles.custody.kms_policy import KmsKeyPrincipals, PolicyError
-from strongbox.roles.custody.protocol import KeyContext
+from strongbox.custody import kms_policy
+from strongbox.custody.kms_policy import KmsKeyPrincipals, PolicyError
+from strongbox.custody.protocol import KeyContext
 
 ACCOUNT = "arn:aws:iam::123456789012"
 ADMIN, CONTROLLER = f"{ACCOUNT}:role/admin", f"{ACCOUNT}:role/controller"

@@ -1,9 +1,9 @@
 from unittest.mock import Mock
 
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.new_holders import describe_new_holders
+from strongbox.custody.protocol import WrappedKey
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.new_holders import describe_new_holders
-from strongbox.roles.custody.protocol import WrappedKey
 
 
 def custody(names):

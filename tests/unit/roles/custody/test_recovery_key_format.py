@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.custody import recovery_key_format
-from strongbox.roles.custody.recovery_key_format import RecoveryKeyError
+from strongbox.custody import recovery_key_format
+from strongbox.custody.recovery_key_format import RecoveryKeyError
 from tests.support.execution.thorough import examples
 
 ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"

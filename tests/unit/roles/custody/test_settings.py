@@ -1,8 +1,8 @@
 import pytest
 
-from strongbox.roles.custody.backend_base import CustodyBackendSettings
-from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.settings import CUSTODIANS, CustodySettings
+from strongbox.custody.backend_base import CustodyBackendSettings
+from strongbox.custody.crypto_assets import list_wrapping_keys
+from strongbox.custody.settings import CUSTODIANS, CustodySettings
 
 RECIPIENT = "age1zxra6wa6x2nncsg6kl9drcfhyucw75uz8v9e2xwh5npqps9avu2qln0hjr"
 

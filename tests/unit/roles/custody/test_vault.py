@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from strongbox.roles.custody import https
-from strongbox.roles.custody.protocol import CustodyAway, CustodyError, WrappedKey
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.custody.vault import client
-from strongbox.roles.custody.vault import custody as vault_custody
+from strongbox.custody import https
+from strongbox.custody.protocol import CustodyAway, CustodyError, WrappedKey
+from strongbox.custody.settings import CustodySettings
+from strongbox.custody.vault import client
+from strongbox.custody.vault import custody as vault_custody
 from tests.support.key_services.vault import (
     IS_OPENBAO,
     ROOT,

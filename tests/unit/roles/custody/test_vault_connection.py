@@ -3,14 +3,14 @@
 # ruff: noqa: F811 - imported fixtures
 import pytest
 
-from strongbox.roles.custody.protocol import CustodyError, KeyContext
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.custody.vault import custody as vault_custody
-from strongbox.roles.custody.vault.connection import VaultConnection, read_vault_token
+from strongbox.custody.protocol import CustodyError, KeyContext
+from strongbox.custody.settings import CustodySettings
+from strongbox.custody.vault import custody as vault_custody
+from strongbox.custody.vault.connection import VaultConnection, read_vault_token
+from strongbox.pki import external_csr_signer
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.messages.files import build_encryption_properties
 from strongbox.roles.messages.settings import MessagesSettings
-from strongbox.roles.tls.pki import external_csr_signer
-from strongbox.roles.tls.settings import TlsSettings
 from tests.support.key_services import vault
 from tests.support.key_services.softhsm import secret_file
 from tests.unit.ca_key_services import Ca, bao, new_process, refused  # noqa: F401

@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
-from strongbox.roles.tls.key_services.settings import get_key_service_client
+from strongbox.custody.settings import CustodySettings
+from strongbox.pki.key_services.settings import get_key_service_client
+from strongbox.pki.key_services.settings_model import KeyServiceSettings
 from tests.support.key_services import vault
 from tests.unit.custody_support import bao as bao
 

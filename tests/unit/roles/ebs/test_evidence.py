@@ -8,11 +8,11 @@ from botocore.exceptions import EndpointConnectionError
 from strongbox.compliance.check_types import bind_checks
 from strongbox.roles.ebs import aws_client, evidence
 from strongbox.roles.ebs.aws_resource_types import COPY_OF, HOST, STATE, VolumeRef
-from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.volumes import checks
 from strongbox.roles.volumes import evidence as volume_evidence
 from strongbox.wiring import get_host_context
-from strongbox.wiring.role_checks import CHECK_INPUTS
+from strongbox.workflows.verify.evaluate import evaluate_check
+from strongbox.workflows.verify.role_checks import CHECK_INPUTS
 from tests.support.aws.simulated import printed_policy
 from tests.support.aws.simulated.iam import deny
 from tests.unit.roles.ebs.provisioning_support import launch_cluster, load_inventory

@@ -7,9 +7,9 @@ import pytest
 
 from strongbox.engine.host.identity_files import IN_TPM
 from strongbox.roles.ebs import evidence
-from strongbox.roles.evidence.model import HostInspection
-from strongbox.roles.evidence.report import VerificationReport
-from strongbox.wiring.verification_inputs import _is_root_on_encrypted_ebs
+from strongbox.workflows.verify.model import HostInspection
+from strongbox.workflows.verify.report import VerificationReport
+from strongbox.workflows.verify.verification_inputs import _is_root_on_encrypted_ebs
 from tests.support.aws.simulated import printed_policy
 from tests.unit.roles.ebs.provisioning_support import launch_cluster, load_inventory
 from tests.unit.roles.evidence.checks_support import declared

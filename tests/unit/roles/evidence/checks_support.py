@@ -4,8 +4,8 @@ import datetime
 
 from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
-from strongbox.roles.evidence.host.collect_state import inspect_host
-from strongbox.roles.evidence.model import ExpectedHost, KeyStore, Listener
+from strongbox.workflows.verify.host.collect_state import inspect_host
+from strongbox.workflows.verify.model import ExpectedHost, KeyStore, Listener
 from tests.support.hosts import call_replies as replies
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)

@@ -4,9 +4,9 @@ import hashlib
 import tarfile
 from itertools import product
 
+from strongbox.compliance import controls
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from strongbox.roles.evidence import compliance_controls
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import verification_inputs
 
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 DISK = {"device": "/dev/disk/by-id/main", "min_gib": 1.0, "max_gib": 2.0}
@@ -26,7 +26,7 @@ STRICT = {
     "audit_siem": "relp://siem.test:2514",
     "metrics_port": 9100,
     "access_complete": ["topics"],
-    "evidence_requirements": [*compliance_controls.FRAMEWORKS],
+    "evidence_requirements": [*controls.FRAMEWORKS],
 }
 
 IDS = {"zookeepers": "zookeeper_id", "controllers": "controller_id", "brokers": "kafka_broker_id"}

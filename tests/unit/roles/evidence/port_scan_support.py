@@ -8,10 +8,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from strongbox.roles.evidence.host.port_scan_types import ScanTarget
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.keystores import encode_pem_certificates, encode_pem_keystore
+from strongbox.pki import certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.keystores import encode_pem_certificates, encode_pem_keystore
+from strongbox.workflows.verify.host.port_scan_types import ScanTarget
 from tests.support.execution.speed import HANGS_S
 from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 

@@ -8,8 +8,8 @@ from rich.console import Console
 
 from strongbox.compliance.check_types import Check
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
-from strongbox.roles.evidence.report import VerificationReport, print_report
+from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.report import VerificationReport, print_report
 from tests.unit.roles.evidence.checks_support import declared, host_state, seen
 
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)

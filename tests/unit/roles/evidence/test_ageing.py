@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.evidence.ageing import list_ageing_warnings
-from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.services import cve_advisories
 from strongbox.services.release_lines import LINES
 from strongbox.system import distros
+from strongbox.workflows.verify.ageing import list_ageing_warnings
+from strongbox.workflows.verify.model import CheckOutcome
 from tests.unit.roles.evidence.report_support import MODE, answer, report, shown
 
 DAY = datetime.timedelta(days=1)

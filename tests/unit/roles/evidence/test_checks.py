@@ -7,17 +7,22 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from strongbox.compliance import controls
 from strongbox.compliance.check_types import Check, InspectionError
+from strongbox.compliance.controls import REQUIREMENTS
 from strongbox.engine.file_plan import ManagedDirectory, PathKind, PathState
 from strongbox.protocol import kafka_api
-from strongbox.roles.evidence import broker_checks, compliance_controls, evaluate
-from strongbox.roles.evidence.compliance_controls import REQUIREMENTS
-from strongbox.roles.evidence.facts import make_host_state_query
-from strongbox.roles.evidence.host.host_state import TreeRule
-from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, ExpectedBroker, HostInspection
-from strongbox.roles.evidence.process_checks import check_known_cves
 from strongbox.services import cve_advisories
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import broker_checks, evaluate, verification_inputs
+from strongbox.workflows.verify.facts import make_host_state_query
+from strongbox.workflows.verify.host.host_state import TreeRule
+from strongbox.workflows.verify.model import (
+    CheckAnswer,
+    CheckOutcome,
+    ExpectedBroker,
+    HostInspection,
+)
+from strongbox.workflows.verify.process_checks import check_known_cves
 from tests.unit.roles.evidence.checks_support import (
     FILE,
     FOLDER,
@@ -356,7 +361,7 @@ def test_check_ids_are_unique_and_cite_known_requirements():
     for item in claims:
         assert item.serves, item.id
         assert set(item.serves) <= set(REQUIREMENTS), item.id
-    shown = compliance_controls.map_checks_to_requirements(compliance_controls.FRAMEWORKS, claims)
+    shown = controls.map_checks_to_requirements(controls.FRAMEWORKS, claims)
     assert set(REQUIREMENTS) == {item.code for items in shown.values() for item in items}
     ids = {item.id for item in claims}
     assert {like for item in REQUIREMENTS.values() for like in item.like} <= ids | set(REQUIREMENTS)

@@ -18,8 +18,9 @@ from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
 from strongbox.engine.host_calls import host_call
 from strongbox.protocol.polling import poll
-from strongbox.roles.evidence.host import collect_state
-from strongbox.roles.evidence.host.host_state import (
+from strongbox.system.archive_spec import LISTING
+from strongbox.workflows.verify.host import collect_state
+from strongbox.workflows.verify.host.host_state import (
     Anomalies,
     GuardResult,
     HostStateQuery,
@@ -31,7 +32,6 @@ from strongbox.roles.evidence.host.host_state import (
     Unreadable,
     ZnodeQuery,
 )
-from strongbox.system.archive_spec import LISTING
 from tests.support.hosts.call_replies import call_locally
 
 ROOT = os.geteuid() == 0

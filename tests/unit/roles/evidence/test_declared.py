@@ -4,19 +4,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.inventory.cluster import (
     ROLES,
     RawInventoryHost,
     _evidence_accepted_problems,
     build_cluster,
 )
+from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.protocol.java_properties import parse_java_properties
-from strongbox.roles.evidence import broker_checks
-from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.boot.files import MODULES
 from strongbox.services.log4j_redaction import RedactedLog4j2Config, RedactedLogConfig
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import broker_checks, verification_inputs
 
 UNIT = """\
 [Service]

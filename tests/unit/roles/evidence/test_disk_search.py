@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.roles.evidence import canary_crash_proof
-from strongbox.roles.evidence.host import canary_search
-from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.workflows.verify import canary_crash_proof
+from strongbox.workflows.verify.host import canary_search
+from strongbox.workflows.verify.model import CheckOutcome
 from tests.support.hosts.simulated_calls import local_host
 from tests.unit.roles.evidence.outcomes_support import DISK, EBS, hosts
 

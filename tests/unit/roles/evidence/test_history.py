@@ -15,12 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import main
-from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
 from strongbox.engine.removed_settings import RENAMED_SETTINGS
-from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.evidence.report_history import ReportHistory, format_failure_duration
-from strongbox.roles.evidence.settings import EvidenceSettings
-from strongbox.roles.evidence.stored_report_reader import (
+from strongbox.inventory.evidence_settings import EvidenceSettings
+from strongbox.workflows.verify.model import CheckOutcome
+from strongbox.workflows.verify.report_history import ReportHistory, format_failure_duration
+from strongbox.workflows.verify.setting_history import GitHistoryError, find_setting_commits
+from strongbox.workflows.verify.stored_report_reader import (
     StoredAnswer,
     StoredCheck,
     StoredReport,
@@ -271,7 +271,7 @@ def folder(tmp_path, monkeypatch):
     shutil.copytree(RELEASED, place / "evidence/payments")
     node = SimpleNamespace(evidence=EvidenceSettings())
     declared = SimpleNamespace(name="payments", evidence_dir="evidence", any_host=node)
-    monkeypatch.setattr("strongbox.cli.evidence_period_summary.read_cluster", lambda _: declared)
+    monkeypatch.setattr("strongbox.cli.evidence.read_cluster", lambda _: declared)
     monkeypatch.chdir(place)
     return place
 

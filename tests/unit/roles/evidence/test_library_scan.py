@@ -7,13 +7,13 @@ import pytest
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import _evidence_accepted_problems
-from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.host.host_state import Jar
-from strongbox.roles.evidence.library_scan import LibraryScanner
-from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.evidence.process_checks import check_library_cves
-from strongbox.roles.evidence.settings import EvidenceSettings
-from strongbox.wiring.verification_inputs import build_expected_hosts
+from strongbox.inventory.evidence_settings import EvidenceSettings
+from strongbox.workflows.verify import evaluate
+from strongbox.workflows.verify.host.host_state import Jar
+from strongbox.workflows.verify.library_scan import LibraryScanner
+from strongbox.workflows.verify.model import CheckOutcome
+from strongbox.workflows.verify.process_checks import check_library_cves
+from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 from tests.unit.roles.evidence.checks_support import declared, host_state, seen
 from tests.unit.roles.messages.bundles_support import site as site
 

@@ -1,8 +1,8 @@
 """A host call may cover any number of hosts."""
 
 from strongbox.engine.host_calls import host_call
-from strongbox.roles.evidence.host.peer_tls_port_scan import scan_peer_ports
-from strongbox.roles.evidence.host.port_scan_types import ScanTarget
+from strongbox.workflows.verify.host.peer_tls_port_scan import scan_peer_ports
+from strongbox.workflows.verify.host.port_scan_types import ScanTarget
 from tests.support.hosts.call_replies import call_locally
 
 

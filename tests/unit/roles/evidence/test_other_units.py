@@ -7,12 +7,11 @@ import pytest
 
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.protocol.kafka_api import DYNAMIC, OF_BROKER, ConfigEntry
-from strongbox.roles.evidence import broker_checks, evaluate, process_checks
-from strongbox.roles.evidence.facts import make_host_state_query
-from strongbox.roles.evidence.host import collect_state
-from strongbox.roles.evidence.model import CheckOutcome, HostInspection
-from strongbox.roles.evidence.report import VerificationReport
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import broker_checks, evaluate, process_checks, verification_inputs
+from strongbox.workflows.verify.facts import make_host_state_query
+from strongbox.workflows.verify.host import collect_state
+from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.report import VerificationReport
 from tests.unit.roles.evidence.checks_support import NOW, declared, host_state, seen
 from tests.unit.roles.evidence.outcomes_support import STRICT, hosts
 

@@ -14,22 +14,22 @@ from strongbox.compliance.check_types import Check, CheckResult, PassEvidence, R
 from strongbox.engine import fact_cache
 from strongbox.engine.host.identity_files import IN_TPM, extract_certificate, generate_identity
 from strongbox.inventory.cluster import ROLES
-from strongbox.roles.evidence import (
+from strongbox.pki import certificate_profiles
+from strongbox.pki.keystores import encode_pem_keystore
+from strongbox.services import cve_advisories
+from strongbox.workflows.verify import (
     canary_crash_proof,
     checks_lost_to_weak_settings,
     evaluate,
+    verification_inputs,
 )
-from strongbox.roles.evidence.host.canary_search import Capture
-from strongbox.roles.evidence.host.crash_steps import can_attach_to_broker
-from strongbox.roles.evidence.host.host_state import HostState, Unreadable
-from strongbox.roles.evidence.host.port_scan_types import Handshake, PortScan
-from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
-from strongbox.roles.evidence.report import VerificationReport
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.keystores import encode_pem_keystore
-from strongbox.services import cve_advisories
-from strongbox.wiring import verification_inputs
-from strongbox.wiring.role_checks import ROLE_CHECKS
+from strongbox.workflows.verify.host.canary_search import Capture
+from strongbox.workflows.verify.host.crash_steps import can_attach_to_broker
+from strongbox.workflows.verify.host.host_state import HostState, Unreadable
+from strongbox.workflows.verify.host.port_scan_types import Handshake, PortScan
+from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.report import VerificationReport
+from strongbox.workflows.verify.role_checks import ROLE_CHECKS
 from tests.support.hosts.simulated_calls import local_host
 from tests.support.pki import signing_ca
 from tests.unit.roles.evidence.checks_support import host_state, seen

@@ -13,9 +13,9 @@ from cryptography import x509
 
 from strongbox.engine.host_calls import host_call
 from strongbox.protocol.connection import make_tls_client_context
-from strongbox.roles.evidence.host import collect_state, peer_tls_port_scan
-from strongbox.roles.evidence.host.host_state import BrokerQuery, Unreadable
-from strongbox.roles.evidence.host.port_scan_types import UnreachablePort
+from strongbox.workflows.verify.host import collect_state, peer_tls_port_scan
+from strongbox.workflows.verify.host.host_state import BrokerQuery, Unreadable
+from strongbox.workflows.verify.host.port_scan_types import UnreachablePort
 from tests.support.execution.speed import HANGS_S, nobody
 from tests.support.hosts.call_replies import call_locally
 from tests.support.pki import signing_ca

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from strongbox.compliance.check_types import CheckResult, PassEvidence
-from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.model import CheckOutcome, HostInspection
-from strongbox.roles.evidence.per_service import evaluate_for_each_service
+from strongbox.workflows.verify import evaluate
+from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.per_service import evaluate_for_each_service
 from tests.unit.roles.evidence import wire_support
 from tests.unit.roles.evidence.checks_support import NOW, declared, host_state, seen
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from strongbox.compliance.check_types import Check
+from strongbox.compliance.controls import map_checks_to_requirements
 from strongbox.compliance.crypto_assets import (
     AES_256_XTS,
     AssetListing,
@@ -17,12 +18,11 @@ from strongbox.compliance.crypto_assets import (
 )
 from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
-from strongbox.roles.evidence.compliance_controls import map_checks_to_requirements
-from strongbox.roles.evidence.evaluate import evaluate_all_checks
-from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
-from strongbox.roles.evidence.report import VerificationReport
 from strongbox.roles.migration.plan import MigrationPhase
-from strongbox.wiring.verification_inputs import build_expected_hosts, list_all_checks
+from strongbox.workflows.verify.evaluate import evaluate_all_checks
+from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.report import VerificationReport
+from strongbox.workflows.verify.verification_inputs import build_expected_hosts, list_all_checks
 from tests.unit.roles.evidence.outcomes_support import EBS, declare, hosts
 from tests.unit.roles.evidence.report_support import NOW
 

@@ -9,10 +9,10 @@ import pytest
 
 from strongbox import version
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.roles.evidence.host.host_state import Unreadable
-from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome, HostInspection
-from strongbox.roles.evidence.report import VerificationReport, store_report
-from strongbox.roles.evidence.stored_report_reader import load_stored_reports
+from strongbox.workflows.verify.host.host_state import Unreadable
+from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.report import VerificationReport, store_report
+from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.unit.roles.evidence.checks_support import declared
 from tests.unit.roles.evidence.report_support import (
     FOUND,

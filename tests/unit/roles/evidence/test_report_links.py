@@ -3,7 +3,7 @@
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.evidence.report import store_report
+from strongbox.workflows.verify.report import store_report
 from tests.unit.roles.evidence.report_support import FOUND, report
 
 NAME = "2030-05-01T120000Z"

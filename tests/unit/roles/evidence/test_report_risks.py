@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.evidence.evaluate import evaluate_all_checks
-from strongbox.roles.evidence.model import HostInspection
-from strongbox.roles.evidence.report import VerificationReport, store_report
-from strongbox.roles.evidence.stored_report_reader import load_stored_reports
+from strongbox.workflows.verify.evaluate import evaluate_all_checks
+from strongbox.workflows.verify.model import HostInspection
+from strongbox.workflows.verify.report import VerificationReport, store_report
+from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.unit.roles.evidence.outcomes_support import hosts
 from tests.unit.roles.evidence.report_support import NOW, shown
 

@@ -8,11 +8,11 @@ import zipfile
 import pytest
 
 from strongbox.engine.host.root_encryption import is_device_encrypted, is_root_encrypted
-from strongbox.roles.evidence.host.host_state import Unreadable
-from strongbox.roles.evidence.host.jar_listing import list_jars
-from strongbox.roles.evidence.model import HostInspection
-from strongbox.roles.evidence.report import VerificationReport, store_report
-from strongbox.roles.evidence.stored_report_reader import load_stored_reports
+from strongbox.workflows.verify.host.host_state import Unreadable
+from strongbox.workflows.verify.host.jar_listing import list_jars
+from strongbox.workflows.verify.model import HostInspection
+from strongbox.workflows.verify.report import VerificationReport, store_report
+from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.support.verification.cbom import validated
 from tests.unit.roles.evidence.checks_support import declared
 from tests.unit.roles.evidence.report_support import FOUND, NOW, inspected, shown

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from strongbox.engine.tls_port_spec import LOGIN, Listener
-from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.model import CheckOutcome, HostInspection, KeyStore
-from strongbox.roles.tls.pki import certificate_profiles
+from strongbox.pki import certificate_profiles
+from strongbox.workflows.verify import evaluate
+from strongbox.workflows.verify.model import CheckOutcome, HostInspection, KeyStore
 from tests.support.pki.company_ca import ROOT
 from tests.unit.roles.evidence.checks_support import declared
 from tests.unit.roles.evidence.wire_support import (

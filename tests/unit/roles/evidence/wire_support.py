@@ -4,11 +4,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.tls_port_spec import Listener
-from strongbox.roles.evidence import evaluate
-from strongbox.roles.evidence.host.peer_tls_port_scan import scan_peer_ports
-from strongbox.roles.evidence.model import CheckOutcome, HostInspection
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki import certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.workflows.verify import evaluate
+from strongbox.workflows.verify.host.peer_tls_port_scan import scan_peer_ports
+from strongbox.workflows.verify.model import CheckOutcome, HostInspection
 from tests.support.hosts import call_replies
 from tests.unit.roles.evidence.checks_support import declared
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster

@@ -4,10 +4,10 @@ import datetime
 from dataclasses import replace
 
 from strongbox.engine.settings import CommonSettings
+from strongbox.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.kafka.files import render_broker_files
 from strongbox.roles.kafka.layout import CHROOT, BrokerHost, BrokerLayout, ListenerStores
 from strongbox.roles.kafka.settings import KafkaSettings
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.broker_controller_common import ZookeeperAccess
 from tests.support.pki import signing_ca
 from tests.unit import host_files

@@ -12,7 +12,7 @@ from pyinfra.api.connect import connect_all
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
-from strongbox.engine import _approval
+from strongbox.engine import approval
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.settings import CommonSettings
 from strongbox.roles.kafka.files import expected_start_digests
@@ -80,7 +80,7 @@ class Run:
         connect_all(self.state)
         self.state.is_executing = self.executing
         # There is no plan, so an operator confirms each destructive change as it turns up.
-        _approval._get_approval().ask = lambda _changes: ""
+        approval._get_approval().ask = lambda _changes: ""
         return self
 
     def __exit__(self, *_error: object) -> None:

@@ -13,11 +13,9 @@ from pathlib import Path
 import pytest
 
 from strongbox.engine.settings import CommonSettings
-from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
-from strongbox.roles.kafka.layout import ListenerStores
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.keystores import (
+from strongbox.pki import certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.keystores import (
     StoreType,
     build_store_paths,
     encode_pem_certificates,
@@ -25,6 +23,8 @@ from strongbox.roles.tls.pki.keystores import (
     encode_pkcs12_keystore,
     encode_pkcs12_truststore,
 )
+from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
+from strongbox.roles.kafka.layout import ListenerStores
 from tests.support.execution.speed import HANGS_S
 from tests.unit.roles.kafka.files_support import host
 from tests.unit.tls_support import CLUSTER, YEAR, canary, make_cluster

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.kafka.host import broker_probe
-from strongbox.roles.tls.pki.keystores import StoreType
 from tests.unit.roles.kafka import partition_state_support
 from tests.unit.roles.kafka.files_support import file, host
 

@@ -10,12 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.engine.settings import SettingsError
+from strongbox.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.kafka import files
 from strongbox.roles.kafka.cli_tool_list import TOOLS
 from strongbox.roles.kafka.files import expected_start_digests, render_broker_files
 from strongbox.roles.kafka.layout import BrokerLayout
 from strongbox.roles.kafka.shell_commands import list_checked_listeners
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from tests.unit import host_files
 from tests.unit.roles.kafka.files_support import (

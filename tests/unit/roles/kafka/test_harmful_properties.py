@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.roles.kafka._harmful_properties import describe_harmful_properties
-from strongbox.services._broker_defaults import load_broker_defaults
+from strongbox.roles.kafka.harmful_properties import describe_harmful_properties
+from strongbox.services.broker_defaults import load_broker_defaults
 from strongbox.services.kafka_config_validation import find_config_problem
 
 

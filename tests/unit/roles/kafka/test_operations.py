@@ -35,8 +35,8 @@ from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.kafka.shell_commands import list_checked_listeners
-from strongbox.services import _awaited_services, lifecycle
-from strongbox.services._awaited_services import require_services_checked
+from strongbox.services import awaited_services, lifecycle
+from strongbox.services.awaited_services import require_services_checked
 from strongbox.services.host.readiness import StartWait
 from strongbox.services.lifecycle import (
     ensure_keystores_loaded,
@@ -251,7 +251,7 @@ def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_f
     started = outdated(node) if is_outdated else observed(node)
     monkeypatch.setattr(type(KAFKA), "observe_host_state", lambda *_, **__: started)
     unchecked = {}  # pyinfra's state would keep it for the next test
-    for module in (lifecycle, _awaited_services):
+    for module in (lifecycle, awaited_services):
         monkeypatch.setattr(module, "get_unchecked_services", lambda: unchecked)
     with Run(answers({NAMES[0]: observed(node, running=False, **on_host)})) as run:
         steps = collect_next_steps(run.state)
@@ -270,7 +270,7 @@ def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_f
 @pytest.mark.parametrize("is_unlock", [True, False])
 def test_unlock_does_not_wait_for_a_broker_that_lacks_a_store(nodes, monkeypatch, state, is_unlock):
     unchecked, seen = {}, observed(nodes[NAMES[0]], askable=False, **state)
-    for module in (lifecycle, _awaited_services):
+    for module in (lifecycle, awaited_services):
         monkeypatch.setattr(module, "get_unchecked_services", lambda: unchecked)
     with Run(answers({NAMES[0]: seen})) as run:
         steps = collect_next_steps(run.state)

@@ -16,6 +16,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.pki import certificate_profiles
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.keystores import (
+    StoreType,
+    build_store_paths,
+    encode_pem_keystore,
+)
 from strongbox.protocol import kafka_api, polling
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
@@ -27,13 +34,6 @@ from strongbox.roles.kafka.shell_commands import (
     build_broker_access,
     make_in_sync_call,
     make_partition_state_call,
-)
-from strongbox.roles.tls.pki import certificate_profiles
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.keystores import (
-    StoreType,
-    build_store_paths,
-    encode_pem_keystore,
 )
 from strongbox.services.broker_controller_common import QuorumAccess
 from tests.support.execution.speed import nobody

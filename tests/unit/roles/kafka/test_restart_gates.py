@@ -11,7 +11,7 @@ from strongbox.roles.kafka.facts import build_cluster_report
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.services import lifecycle
-from strongbox.services._awaited_services import hosts_awaiting_readiness
+from strongbox.services.awaited_services import hosts_awaiting_readiness
 from strongbox.services.lifecycle import ensure_service_started, restart_if_outdated
 from tests.support.hosts.call_replies import problem
 from tests.unit.roles.controller.files_support import host as controller

@@ -6,7 +6,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka import principal_mapping
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
-from strongbox.wiring import verification_inputs
+from strongbox.workflows.verify import verification_inputs
 from tests.unit.roles.kafka.settings_support import LOGIN, MINIMAL, PROVIDER, cluster, load, staff
 
 SUBJECT = "CN=billing,OU=apps,O=Example Bank"

@@ -6,9 +6,7 @@ import pytest
 from pyrage import x25519
 
 from strongbox.compliance.check_types import InspectionError
-from strongbox.engine._call_format import HostCallError
-from strongbox.roles.evidence.evaluate import evaluate_check
-from strongbox.roles.evidence.model import CheckOutcome
+from strongbox.engine.call_format import HostCallError
 from strongbox.roles.messages import evidence
 from strongbox.roles.messages.checks import check_messages
 from strongbox.roles.messages.evidence import (
@@ -16,6 +14,8 @@ from strongbox.roles.messages.evidence import (
     find_wrongly_encrypted_records,
 )
 from strongbox.roles.messages.host.record_sampler import NULL, RecordSample
+from strongbox.workflows.verify.evaluate import evaluate_check
+from strongbox.workflows.verify.model import CheckOutcome
 from tests.unit.roles.messages.bundles_support import ORDERS, site
 from tests.unit.roles.messages.evidence_support import newest
 

@@ -9,11 +9,12 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 from strongbox_messages import SettingsError, topic_scan
 
-from strongbox.cli import messages, messages_disable_key, messages_key_usage
+from strongbox.cli import messages
 from strongbox.cli.command_group import CliError
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.workflows.messages import disable_key, key_usage
 from tests.support.execution.speed import HANGS_S
 from tests.support.key_services.vault import ROOT, serving
 from tests.unit.custody_support import bao
@@ -46,9 +47,9 @@ def broker(site, monkeypatch):
 
 
 def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, broker, monkeypatch):
-    monkeypatch.setattr(messages_key_usage, "AdminClient", Impatient)
+    monkeypatch.setattr(key_usage, "AdminClient", Impatient)
     # The mock broker creates each topic that is asked for; tests/machine covers this check.
-    monkeypatch.setattr(messages_key_usage, "_require_visible_patterns", lambda *_: None)
+    monkeypatch.setattr(key_usage, "_require_visible_patterns", lambda *_: None)
     site.client("payments")
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     for topic, content in (("orders", value), ("orders", b"clear"), ("other", value)):
@@ -58,7 +59,7 @@ def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, bro
     def lines(*topics):
         found = []
         with pytest.raises(CliError, match="waiting for controller"):
-            for line in messages_key_usage.report_key_usage(
+            for line in key_usage.report_key_usage(
                 site.cluster("cluster.py").message_encryption_settings, topics, CLIENT
             ):
                 found.append(line)
@@ -70,7 +71,7 @@ def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, bro
     assert encrypted.startswith("  age:orders ") and encrypted.endswith(f": {when}")
     assert lines("o*") == ["orders:", clear, encrypted, "other:", encrypted]
     declared = site.cluster("cluster.py").message_encryption_settings
-    assert [*messages_key_usage.report_key_usage(declared, ["ordres*"], CLIENT)] == [
+    assert [*key_usage.report_key_usage(declared, ["ordres*"], CLIENT)] == [
         "ordres*: no topic has this prefix"
     ]
     recipients = {"orders": site.settings["custody_recipients"]}
@@ -128,7 +129,7 @@ def test_writers_settings_can_be_redirected_into_its_bundle(site):
 
 @pytest.mark.parametrize("as_json", [False, True])
 def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, monkeypatch, as_json):
-    monkeypatch.setattr(messages_key_usage, "_is_compacted", lambda *_: False)
+    monkeypatch.setattr(key_usage, "_is_compacted", lambda *_: False)
     site.client("payments")
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     subscription = b"\x81\x02key" + bytes(4)  # of a foreign-key join: it holds no message
@@ -148,7 +149,7 @@ def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, mo
         )
         declared, lines = site.cluster("cluster.py").message_encryption_settings, []
         try:
-            lines.extend(messages_key_usage.report_key_usage(declared, [topic], CLIENT, as_json))
+            lines.extend(key_usage.report_key_usage(declared, [topic], CLIENT, as_json))
         except CliError as error:
             assert topic in lines[0], "the listing is printed too"
             return error.message
@@ -252,9 +253,9 @@ def test_disabling_an_earlier_version_does_not_enable_later_ones_again(key):
 @pytest.fixture
 def disable(key, broker, monkeypatch):
     """Disables version 1 of the key. The mock broker has no ACLs; tests/machine covers those."""
-    monkeypatch.setattr(messages_disable_key, "_can_describe_all_topics", lambda _: True)
+    monkeypatch.setattr(disable_key, "_can_describe_all_topics", lambda _: True)
     return lambda dry: list(
-        messages_disable_key.disable_message_key(
+        disable_key.disable_message_key(
             key.settings, CLIENT, key.name, 1, key.token, erase=False, dry=dry
         )
     )

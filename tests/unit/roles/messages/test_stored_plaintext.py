@@ -7,9 +7,6 @@ import pytest
 
 from strongbox.compliance.check_types import bind_checks
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.roles.evidence.evaluate import evaluate_check
-from strongbox.roles.evidence.model import CheckAnswer, CheckOutcome
-from strongbox.roles.evidence.stored_report_reader import CarriedState
 from strongbox.roles.messages import checks
 from strongbox.roles.messages.host.plaintext_search import (
     OffsetRange,
@@ -21,6 +18,9 @@ from strongbox.roles.messages.host.refusal_probe import BrokerRefusals
 from strongbox.roles.messages.refusal_evidence import evaluate_refusals
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
+from strongbox.workflows.verify.evaluate import evaluate_check
+from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome
+from strongbox.workflows.verify.stored_report_reader import CarriedState
 from tests.unit.compliance.crypto_assets_support import report
 from tests.unit.roles.messages.settings_support import ORDERS, load
 

@@ -13,11 +13,11 @@ import pytest
 import yaml
 
 from strongbox.engine.settings import SettingsError
+from strongbox.pki import certificate_profiles, issued_client_certs, keystores
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.metrics import files, monitoring_config, operations
 from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls import keystore_planning
-from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, keystores
-from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.wiring import get_host_context
 from strongbox.wiring.host_context import metrics_scrape_targets
 from strongbox.wiring.shared_role_inputs import archive_problems

@@ -7,11 +7,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.pki import certificate_profiles, keystores, private_keys
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.external_ca import ExternalCaExchange
+from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
-from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.pki import signing_ca
 from tests.support.pki.signing_ca import DAY, pem
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority

@@ -4,8 +4,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from strongbox.roles.tls.pki import certificate_profiles, private_keys
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.pki import certificate_profiles, private_keys
+from strongbox.pki.private_keys import KeyType
 
 SPEC = certificate_profiles.broker_client_listener(
     "payments", "kafka1.bank.test", ["10.0.0.1", "8.8.8.8"]

@@ -7,8 +7,8 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from strongbox.roles.tls.pki import certificate_profiles, keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.pki import certificate_profiles, keystores
+from strongbox.pki.certificate_profiles import CaName
 from tests.unit.tls_support import YEAR, build, make_authority
 
 # Python, OpenSSL and Java look at the real clock.

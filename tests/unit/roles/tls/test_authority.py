@@ -18,16 +18,16 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.operator_io.secret_source import SecretError
-from strongbox.roles.tls.pki import ca_lifecycle, cluster_cas, private_keys
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import (
+from strongbox.pki import ca_lifecycle, cluster_cas, private_keys
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import (
     CaName,
     CertificateIssueError,
     broker_internal,
     build_ca_subject,
     client,
 )
-from strongbox.roles.tls.pki.cluster_cas import (
+from strongbox.pki.cluster_cas import (
     CaError,
     CaExistsError,
     CaKeyring,
@@ -36,7 +36,7 @@ from strongbox.roles.tls.pki.cluster_cas import (
     RotationStage,
     WrongPassphraseError,
 )
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.pki.private_keys import KeyType
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority, make_key
 
 DAY = datetime.timedelta(days=1)

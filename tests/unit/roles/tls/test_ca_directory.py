@@ -8,22 +8,22 @@ import pyrage
 import pytest
 
 from strongbox.operator_io import atomic_write
-from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls import ca_directory_authentication, checks
-from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import (
+from strongbox.pki import (
     ca_lifecycle,
     certificate_profiles,
     cluster_cas,
     issued_client_certs,
     private_keys,
 )
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import CaError, RotationStage
-from strongbox.roles.tls.pki.private_keys import KeyType
-from strongbox.roles.tls.pki.trust_anchor import TrustError, list_required_entries
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.ca_passphrase import Passphrase
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import CaError, RotationStage
+from strongbox.pki.private_keys import KeyType
+from strongbox.pki.settings import TlsSettings
+from strongbox.pki.trust_anchor import TrustError, list_required_entries
+from strongbox.roles.messages import signing_keys
+from strongbox.roles.tls import ca_directory_authentication, checks
+from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.unit.ca_directory import (
     NOW,

@@ -7,24 +7,19 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.custody import aws_kms
 from strongbox.migrations import ca_manifests
 from strongbox.operator_io import atomic_write
-from strongbox.roles.custody import aws_kms
+from strongbox.pki import ca_lifecycle, certificate_profiles, cluster_cas, private_keys
+from strongbox.pki.ca_directory import CaDirectory
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.key_services import ca_key_reference
+from strongbox.pki.key_services.key_service_base import make_remote_signing_key
+from strongbox.pki.name_constraints import propose_name_constraints
+from strongbox.pki.private_keys import KeyType
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.ca_chain import build_ca_request
-from strongbox.roles.tls.key_services import ca_key_reference
-from strongbox.roles.tls.key_services.key_service_base import make_remote_signing_key
-from strongbox.roles.tls.pki import (
-    ca_lifecycle,
-    certificate_profiles,
-    cluster_cas,
-    private_keys,
-)
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.pki.name_constraints import propose_name_constraints
-from strongbox.roles.tls.pki.private_keys import KeyType
-from strongbox.roles.tls.settings import TlsSettings
 from tests.support.key_services import softhsm, vault
 from tests.unit.ca_directory import (
     NOW,

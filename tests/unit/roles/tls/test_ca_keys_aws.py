@@ -13,10 +13,10 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from strongbox.roles.custody import aws_kms
-from strongbox.roles.tls.key_services import aws_kms as backend
-from strongbox.roles.tls.key_services import ca_key_reference
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.custody import aws_kms
+from strongbox.pki.key_services import aws_kms as backend
+from strongbox.pki.key_services import ca_key_reference
+from strongbox.pki.private_keys import KeyType
 from tests.unit.ca_directory import snapshot
 from tests.unit.ca_key_services import Ca, aws, killed, new_process, refused  # noqa: F401
 from tests.unit.tls_support import CLUSTER

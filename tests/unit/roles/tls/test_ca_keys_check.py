@@ -8,9 +8,9 @@ import pkcs11
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
-from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.key_services import softhsm, vault
 from tests.unit.ca_directory import load, plant
 from tests.unit.ca_key_services import (  # noqa: F401

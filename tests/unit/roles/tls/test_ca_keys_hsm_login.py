@@ -4,7 +4,7 @@
 import pkcs11
 import pytest
 
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki.settings import TlsSettings
 from tests.support.key_services.softhsm import LIBRARY, PIN, new_token, secret_file
 from tests.unit.ca_key_services import Ca, hsm, new_process, refused  # noqa: F401
 

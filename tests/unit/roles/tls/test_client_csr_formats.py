@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
 )
 
-from strongbox.roles.tls.pki.client_csr import ClientCsrError, load_client_public_key
-from strongbox.roles.tls.pki.private_keys import private_key_to_pem
+from strongbox.pki.client_csr import ClientCsrError, load_client_public_key
+from strongbox.pki.private_keys import private_key_to_pem
 
 REQUEST = "openssl req -new -subj /CN=a"
 

@@ -7,7 +7,7 @@ import pytest
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine import probes
-from strongbox.engine._call_format import NEW_HOST, HostCallError
+from strongbox.engine.call_format import NEW_HOST, HostCallError
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.tls import clock_offset
 from strongbox.roles.tls.host.clock_probe import read_clock

@@ -9,9 +9,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import AttributeOID, ExtendedKeyUsageOID
 
+from strongbox.pki import private_keys
+from strongbox.pki.csr_validation import UndeclaredCsrError, encode_declared_csr
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import private_keys
-from strongbox.roles.tls.pki.csr_validation import UndeclaredCsrError, encode_declared_csr
 from strongbox.roles.tls.plan import decide_keystore_action
 from tests.support.pki.signing_ca import pem
 from tests.unit.roles.tls.external_ca_support import IN_USE, ISSUING, NEW_KEY, SPEC, wanted

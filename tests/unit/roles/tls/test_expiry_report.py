@@ -4,13 +4,13 @@ import datetime
 import pytest
 
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.pki.certificate_profiles import CaName, broker_internal, client
+from strongbox.pki.cluster_cas import ClusterCas, RotationStage
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.facts import PortHandshake
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki.certificate_profiles import CaName, broker_internal, client
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.settings import TlsSettings
 from tests.support.pki import signing_ca
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
 

@@ -14,24 +14,24 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.clients import client_bundle
-from strongbox.roles.tls import keystore_planning
-from strongbox.roles.tls.keystore_diff import ObservedStore, StoreChangeReason
-from strongbox.roles.tls.pki import (
+from strongbox.pki import (
     certificate_profiles,
     external_ca,
     issued_client_certs,
     keystores,
     private_keys,
 )
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.external_ca import ExternalCaError, ExternalCaExchange
+from strongbox.pki.issued_client_certs import ClientIdentity
+from strongbox.pki.private_keys import KeyType, PrivateKey
+from strongbox.pki.settings import TlsSettings
+from strongbox.roles.clients import client_bundle
+from strongbox.roles.tls import keystore_planning
+from strongbox.roles.tls.keystore_diff import ObservedStore, StoreChangeReason
 from strongbox.roles.tls.plan import decide_keystore_action
+from strongbox.roles.tls.rotation.ca_plan import RotationStep, simulate_ca_rotation
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
-from strongbox.roles.tls.rotation.plan import RotationStep, simulate_ca_rotation
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.support.execution.thorough import examples
 from tests.support.pki import signing_ca

@@ -10,14 +10,14 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.custody import backend_base
+from strongbox.pki import keystores
+from strongbox.pki.external_ca import ExternalCaError, ExternalCaExchange
 from strongbox.roles.clients.standalone.check_connection import (
     ClientSetupError,
     load_configured_pem,
 )
-from strongbox.roles.custody import backend_base
 from strongbox.roles.tls.keystore_diff import StoreChangeReason
-from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.external_ca import ExternalCaError, ExternalCaExchange
 from strongbox.roles.tls.plan import decide_keystore_action
 from tests.support.pki.signing_ca import DAY, pem
 from tests.unit.roles.tls.external_ca_support import (

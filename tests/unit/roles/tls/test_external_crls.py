@@ -8,10 +8,10 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from strongbox.pki.external_ca import ExternalCaExchange
+from strongbox.pki.external_crls import format_crl_key
 from strongbox.roles.kafka.settings import ListenerSettings
 from strongbox.roles.tls.host.revocation_file import read_host_revocations
-from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.pki.external_crls import format_crl_key
 from strongbox.roles.tls.revocation_plan import (
     RevocationScope,
     plan_revocations,

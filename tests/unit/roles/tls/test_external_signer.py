@@ -13,15 +13,10 @@ import pytest
 from cryptography import x509
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.tls.pki import (
-    certificate_profiles,
-    external_csr_signer,
-    keystores,
-    private_keys,
-)
-from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.pki.external_csr_signer import SignerError
-from strongbox.roles.tls.settings import TlsSettings
+from strongbox.pki import certificate_profiles, external_csr_signer, keystores, private_keys
+from strongbox.pki.external_ca import ExternalCaExchange
+from strongbox.pki.external_csr_signer import SignerError
+from strongbox.pki.settings import TlsSettings
 from tests.support.key_services.vault import (
     as_printed,
     certificate,
@@ -126,7 +121,7 @@ def test_rsa_only_vault_role_is_reported_with_the_fix(bao, tmp_path):
 
 @pytest.mark.parametrize("mount", ["pki", "empty"])
 def test_missing_vault_issuer_is_reported_as_a_permanent_error(bao, tmp_path, monkeypatch, mount):
-    monkeypatch.setattr("strongbox.roles.custody.vault.client.WAIT_S", 0)
+    monkeypatch.setattr("strongbox.custody.vault.client.WAIT_S", 0)
     if mount == "empty":
         bao.call("sys/mounts/empty", type="pki")
     reference = {"issuer_ref": "gone"} if mount == "pki" else {}

@@ -4,8 +4,8 @@ import datetime
 
 import pytest
 
+from strongbox.pki import certificate_profiles
 from strongbox.roles.tls.keystore_diff import is_issued_before
-from strongbox.roles.tls.pki import certificate_profiles
 from tests.support.pki.company_ca import DAY, NOW, CompanyCa
 
 MINUTE = datetime.timedelta(minutes=1)

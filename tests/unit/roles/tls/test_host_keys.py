@@ -10,10 +10,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.engine.host_calls import host_call
+from strongbox.pki import certificate_profiles, keystores, private_keys
+from strongbox.pki.csr_validation import UndeclaredCsrError, read_csr_public_key
+from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.host.openssl_calls import create_keys
-from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
-from strongbox.roles.tls.pki.csr_validation import UndeclaredCsrError, read_csr_public_key
-from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.hosts.call_replies import call_locally
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 

@@ -2,9 +2,9 @@ import pytest
 
 from strongbox.cli.client import _find_client_to_renew, _remove_from_issued_list
 from strongbox.cli.command_group import CliError
-from strongbox.roles.tls.pki import issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import CaName, client
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, IssuedRecordError
+from strongbox.pki import issued_client_certs
+from strongbox.pki.certificate_profiles import CaName, client
+from strongbox.pki.issued_client_certs import ClientIdentity, IssuedRecordError
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()

@@ -13,13 +13,13 @@ import pytest
 from cryptography.hazmat.primitives.serialization import pkcs12
 
 from strongbox.engine.host.probe_dispatcher import to_json_value
+from strongbox.pki import certificate_profiles, keystores, private_keys
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.keystores import StoreError, StoreType
+from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host import keystore_probe
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.keystores import StoreError, StoreType
-from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.execution.java_programs import java_command
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates

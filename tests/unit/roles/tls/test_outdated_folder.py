@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.tls._outdated_folder import keep_deployed_settings
+from strongbox.pki import revoked_certificates
+from strongbox.pki.certificate_profiles import broker_internal
+from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
-from strongbox.roles.tls.pki import revoked_certificates
-from strongbox.roles.tls.pki.certificate_profiles import broker_internal
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.roles.tls.outdated_folder import keep_deployed_settings
 from tests.support.pki.signing_ca import DAY
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
 

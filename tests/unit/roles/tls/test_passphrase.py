@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.secret_source import SecretError, SecretSource
-from strongbox.roles.tls.pki import ca_passphrase
-from strongbox.roles.tls.pki.ca_passphrase import (
+from strongbox.pki import ca_passphrase
+from strongbox.pki.ca_passphrase import (
     Passphrase,
     pop_passphrase_from_environ,
     read_ca_passphrase,
 )
-from strongbox.roles.tls.pki.cluster_cas import _decrypt_with_passphrase_variants
+from strongbox.pki.cluster_cas import _decrypt_with_passphrase_variants
 from tests.unit.tls_support import FastAge, canary
 
 
@@ -141,7 +141,7 @@ def test_passphrase_variable_is_removed_from_child_processes_and_proc_environ():
     program = (
         "import os, subprocess, sys\n"
         "from pathlib import Path\n"
-        "from strongbox.roles.tls.pki.ca_passphrase import read_ca_passphrase, SecretSource\n"
+        "from strongbox.pki.ca_passphrase import read_ca_passphrase, SecretSource\n"
         "before = Path('/proc/self/environ').read_bytes()\n"
         "os.environ['CA_WORD'] = os.environ['CA_WORD']\n"  # as an inventory may
         "value = read_ca_passphrase(SecretSource(variable='CA_WORD')).reveal()\n"

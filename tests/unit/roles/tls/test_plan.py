@@ -9,6 +9,10 @@ from cryptography.hazmat.primitives import hashes
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.pki import certificate_profiles, keystores, private_keys
+from strongbox.pki.certificate_profiles import CaName, IssuedLeaf
+from strongbox.pki.keystores import StoreError, StoreType
+from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.keystore_diff import (
     DesiredStore,
     ObservedStore,
@@ -17,10 +21,6 @@ from strongbox.roles.tls.keystore_diff import (
     summarize_desired_certificate,
     summarize_truststore,
 )
-from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
-from strongbox.roles.tls.pki.keystores import StoreError, StoreType
-from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
 from tests.support.execution.thorough import examples
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates

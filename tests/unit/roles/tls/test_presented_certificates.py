@@ -12,6 +12,9 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.pki import certificate_profiles, keystores, private_keys
+from strongbox.pki.certificate_profiles import CaName, IssuedLeaf
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.tls.facts import (
     describe_served_cert_mismatch,
     make_handshakes_call,
@@ -19,9 +22,6 @@ from strongbox.roles.tls.facts import (
 )
 from strongbox.roles.tls.host.openssl_calls import HandshakeTarget
 from strongbox.roles.tls.keystore_diff import ObservedStore
-from strongbox.roles.tls.pki import certificate_profiles, keystores, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
-from strongbox.roles.tls.pki.keystores import StoreType
 from tests.support.hosts.call_replies import call_locally
 from tests.support.pki import signing_ca
 from tests.unit.tls_support import CLUSTER, YEAR, make_authority, pem

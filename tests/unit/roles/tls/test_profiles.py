@@ -7,14 +7,14 @@ from cryptography import x509
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.pki import certificate_profiles, private_keys
-from strongbox.roles.tls.pki.certificate_profiles import (
+from strongbox.pki import certificate_profiles, private_keys
+from strongbox.pki.certificate_profiles import (
     CLIENT_AUTH,
     SERVER_AUTH,
     CaName,
     CertificateIssueError,
 )
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.pki.private_keys import KeyType
 from tests.support.execution.thorough import examples
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority
 

@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.pki import certificate_profiles, external_crls, revoked_certificates
 from strongbox.roles.tls import revocation_check, revocation_sync
 from strongbox.roles.tls.host.revocation_file import (
     HostRevocations,
@@ -17,7 +18,6 @@ from strongbox.roles.tls.host.revocation_file import (
     extend_host_revocations,
     read_host_revocations,
 )
-from strongbox.roles.tls.pki import certificate_profiles, external_crls, revoked_certificates
 from strongbox.roles.tls.revocation_plan import (
     RevocationScope,
     plan_revocations,

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from strongbox.roles.tls.pki import external_ca
+from strongbox.pki import external_ca
 
 
 @pytest.mark.parametrize("extensions", ["", "subjectKeyIdentifier=hash"], ids=["v1", "keytool"])

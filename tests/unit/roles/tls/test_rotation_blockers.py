@@ -3,10 +3,10 @@
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.rotation import operations
-from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, CaRotationState, RotationParticipant
+from strongbox.roles.tls.rotation.ca_plan import COMPANY_ROOT, CaRotationState, RotationParticipant
 
 OLD = RotationParticipant(1, frozenset({1}))
 CONNECTED = RotationParticipant(1, frozenset({1}), is_connection=True)

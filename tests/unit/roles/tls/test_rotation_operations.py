@@ -6,10 +6,10 @@ from unittest.mock import MagicMock
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.rotation import operations
-from strongbox.roles.tls.rotation.plan import CaRotationState, RotationParticipant
+from strongbox.roles.tls.rotation.ca_plan import CaRotationState, RotationParticipant
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
-from strongbox.roles.tls.rotation.plan import (
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.cluster_cas import RotationStage
+from strongbox.roles.tls.rotation.ca_plan import (
     CaRotationState,
     RotationParticipant,
     RotationStep,

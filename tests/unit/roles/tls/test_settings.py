@@ -1,9 +1,9 @@
 import pytest
 
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.private_keys import KeyType
-from strongbox.roles.tls.settings import TlsSettings, problems
+from strongbox.pki.keystores import StoreType
+from strongbox.pki.private_keys import KeyType
+from strongbox.pki.settings import TlsSettings, problems
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,10 @@ import pytest
 from pyinfra import logger
 
 from strongbox.engine.run_options import RunOptions
+from strongbox.pki import certificate_profiles, cluster_cas, keystores
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.private_keys import spki_sha256
+from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls import deploy, keystore_planning, operations
 from strongbox.roles.tls.facts import ObservedHostStores
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
@@ -17,11 +21,7 @@ from strongbox.roles.tls.keystore_planning import (
     HostStorePlan,
     jitter_renew_fraction,
 )
-from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.private_keys import spki_sha256
 from strongbox.roles.tls.plan import decide_keystore_action
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from tests.support.hosts.call_replies import answer
 from tests.unit.roles.kafka.operations_support import NAMES, Run

@@ -12,17 +12,17 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from strongbox.custody import recovery_drill_log
+from strongbox.custody.key_backups import KeyBackupStore
+from strongbox.custody.protocol import KeyContext
 from strongbox.engine import host_identity
-from strongbox.roles.custody import recovery_drill_log
-from strongbox.roles.custody.key_backups import KeyBackupStore
-from strongbox.roles.custody.protocol import KeyContext
+from strongbox.pki import revoked_hosts, trust_anchor, trusted_csrs
+from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.keystores import certificate_fingerprint
+from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls import trusted_issuers
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import revoked_hosts, trust_anchor, trusted_csrs
-from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.client_keys import ClientKeys
-from strongbox.roles.tls.pki.keystores import certificate_fingerprint
-from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from tests.unit.ca_directory import directory_of, load
 
 DATA = Path(__file__).parents[3] / "data"

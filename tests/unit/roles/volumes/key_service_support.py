@@ -22,12 +22,12 @@ from typing import Any
 import boto3
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.custody.backend_base import BootUnwrapConfig
+from strongbox.custody.protocol import KEY_BYTES, KeyContext, WrappedKey
+from strongbox.custody.settings import CustodySettings
+from strongbox.custody.vault import policy
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
-from strongbox.roles.custody.backend_base import BootUnwrapConfig
-from strongbox.roles.custody.protocol import KEY_BYTES, KeyContext, WrappedKey
-from strongbox.roles.custody.settings import CustodySettings
-from strongbox.roles.custody.vault import policy
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from strongbox.roles.volumes.boot.files import BootUnlockConfig

@@ -13,8 +13,8 @@ from pyinfra.api.connect import connect_all
 from pyinfra.api.state import StateStage
 from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
+from strongbox.custody.protocol import CustodyAway, KeyContext, WrappedKey
 from strongbox.engine.fact_cache import clear_fact_cache
-from strongbox.roles.custody.protocol import CustodyAway, KeyContext, WrappedKey
 from strongbox.roles.volumes.files import VolumesHost, describe_volumes_by_uuid
 from strongbox.roles.volumes.host.block_device import ObservedDisk, ObservedVolumes
 from strongbox.roles.volumes.operations import ensure_volumes_mounted

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.custody.settings import CustodySettings
+from strongbox.custody.settings import CustodySettings
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedVolumes
 from strongbox.roles.volumes.keys import after_erasure

@@ -15,10 +15,10 @@ import pytest
 from botocore.endpoint_provider import EndpointProvider
 from botocore.loaders import Loader
 
+from strongbox.custody.aws_regions import REGION, regional_kms_endpoint
+from strongbox.custody.settings import CustodySettings
 from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.custody.aws_regions import REGION, regional_kms_endpoint
-from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.settings import VolumesSettings

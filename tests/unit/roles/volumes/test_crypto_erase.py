@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import pytest
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.erasure_log import ErasureLog
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.header_digest_check import BACKUP, Pin, PinEntry, pin_of

@@ -7,8 +7,8 @@ import pytest
 from pyinfra.api import Config, Inventory, State
 from pyinfra.context import ctx_config, ctx_inventory, ctx_state
 
-from strongbox.roles.custody import recovery_drill_log
-from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.custody import recovery_drill_log
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import evidence
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills

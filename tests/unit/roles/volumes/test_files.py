@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.volumes import files

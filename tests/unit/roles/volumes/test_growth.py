@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.growth import Layer, list_size_mismatches, plan_growth
 from strongbox.roles.volumes.luks2_header import HeaderCopy
 from strongbox.roles.volumes.plan import make_unfinished_volume_label, needs_unlocking, plan_volume
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from tests.unit.volumes_support import (
     CLOSED,
     EBS,

@@ -10,10 +10,10 @@ import pytest
 from pyrage import x25519
 
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.custody import recovery_drill_log
+from strongbox.custody.age import AgeCustody
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.roles.custody import recovery_drill_log
-from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import checks
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys import header_pin_update, plan

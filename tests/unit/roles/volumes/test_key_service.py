@@ -24,10 +24,10 @@ from botocore.credentials import Credentials as BotoCredentials
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.custody import https, kms_unwrap_on_host
+from strongbox.custody.protocol import KEY_BYTES, CustodyAway, KeyContext
+from strongbox.custody.vault import policy
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.roles.custody import https, kms_unwrap_on_host
-from strongbox.roles.custody.protocol import KEY_BYTES, CustodyAway, KeyContext
-from strongbox.roles.custody.vault import policy
 from strongbox.roles.volumes.boot import files, operations, unlock_key_server
 from tests.support.aws.fake_kms import KEY, OTHER_KEY, REGION, FakeAws
 from tests.support.disks.luks_headers import edit_header, null_cipher

@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.engine._approval import compute_token
+from strongbox.engine.approval import compute_token
 from strongbox.roles.volumes.keys import operations, snapshot_restore
 from strongbox.roles.volumes.token import Purpose
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from strongbox.engine._call_format import HostCallError
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host.probe_dispatcher import to_json_value
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, check_header

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.custody.protocol import KeyContext
+from strongbox.custody.protocol import KeyContext
 from strongbox.roles.volumes import files, operations
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedVolumes
 from strongbox.roles.volumes.luks2_header import AREA, HEADER, parse_luks_summary

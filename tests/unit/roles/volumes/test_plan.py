@@ -9,8 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.roles.custody.protocol import WrappedKey
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
+from strongbox.custody.protocol import WrappedKey
 from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedDisk
 from strongbox.roles.volumes.luks2_header import LuksSummary
@@ -31,6 +30,7 @@ from strongbox.roles.volumes.plan import (
     plan_host_volumes,
     plan_volume,
 )
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
 from tests.support.execution.thorough import examples

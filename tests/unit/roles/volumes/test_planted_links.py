@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.custody.recovery_drill_log import record_drill_date
+from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.recovery_drill_log import record_drill_date
-from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.volumes.erasure_log import ErasureLog, ErasureRecord
 from tests.unit.roles.volumes.keys_executor_support import run
 from tests.unit.simulated_volume import SimulatedVolume

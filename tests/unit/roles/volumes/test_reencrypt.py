@@ -10,7 +10,7 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.header_digest_check import ANY_KEY, Pin, check_header
 from strongbox.roles.volumes.host.luks_keyslots import ReencryptionState
-from strongbox.roles.volumes.keys import _reencryption_wait, losses, missing_backups, reencrypt
+from strongbox.roles.volumes.keys import losses, missing_backups, reencrypt, reencryption_wait
 from strongbox.roles.volumes.keys.header_restore import recover_luks_header
 from strongbox.roles.volumes.scripts import ScriptError
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
@@ -170,7 +170,7 @@ def test_cryptsetup_that_ends_early_fails_the_run(volume, monkeypatch, kind, err
         raise ScriptError("its cause", 1, kind)
 
     stopped = ReencryptionState(is_running=False, is_unfinished=True, done=0.5)
-    monkeypatch.setattr(_reencryption_wait, "_read_state", lambda *_: stopped)
-    monkeypatch.setattr(_reencryption_wait, "admit_urgent_runs", nullcontext)
+    monkeypatch.setattr(reencryption_wait, "_read_state", lambda *_: stopped)
+    monkeypatch.setattr(reencryption_wait, "admit_urgent_runs", nullcontext)
     with pytest.raises(OperatorError, match=error):
-        _reencryption_wait.follow_reencryption(SimpleNamespace(), volume.keys, rewrite)
+        reencryption_wait.follow_reencryption(SimpleNamespace(), volume.keys, rewrite)

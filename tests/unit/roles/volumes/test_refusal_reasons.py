@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.plan import CONFIRMABLE
+from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 
 
 @pytest.mark.parametrize("reason", VolumeRefusalReason, ids=lambda reason: reason.name)

@@ -1,7 +1,7 @@
 """A ZooKeeper server's host, for several test files."""
 
 from strongbox.engine.settings import CommonSettings
-from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
+from strongbox.pki.keystores import StoreType, build_store_paths
 from strongbox.roles.zookeeper import files
 from strongbox.roles.zookeeper.files import ZookeeperHost, ZookeeperLayout
 from strongbox.roles.zookeeper.settings import ZookeeperSettings

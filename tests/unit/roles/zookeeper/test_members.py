@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.tls.pki.keystores import StoreType
+from strongbox.pki.keystores import StoreType
 from strongbox.roles.zookeeper import unsafe_changes
 from strongbox.roles.zookeeper.host import server_probe
 from strongbox.roles.zookeeper.host.server_probe import EnsemblePeer, ObservedZookeeper

@@ -1,0 +1,466 @@
+"""``strongbox clients``: issues, lists, renews and forgets the bundles of clients."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+from rich.console import Console
+
+from strongbox.cli.client import (
+    bundle_options,
+    forget_client,
+    list_record_folders,
+    listener_option,
+    operator_option,
+    refuse_operator_with_listener,
+    write_bundle,
+)
+from strongbox.cli.command_group import CliError, replace_inventory_placeholder
+from strongbox.cli.common import (
+    build_table,
+    end_with_next_steps,
+    inventory_option,
+    json_option,
+    load_cluster_for_cli,
+    print_json,
+)
+from strongbox.custody.protocol import CustodyError
+from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import read_cluster_and_inventory
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import count_with_noun
+from strongbox.pki.cluster_cas import CaKeyring
+from strongbox.pki.issued_client_certs import (
+    OWN_KEY,
+    ClientIdentity,
+    DeliveryState,
+    load_issued_cert_records,
+    load_superseded_certificates,
+    skipping_damaged_records,
+)
+from strongbox.pki.revoked_certificates import (
+    is_certificate_revoked,
+    list_known_revocations,
+)
+from strongbox.roles.access import revocation_list
+from strongbox.roles.clients.client_bundle import ClientCertIssuer, resolve_bundle_install_path
+from strongbox.roles.clients.delivery import (
+    DeliveryError,
+    find_delivery_problem,
+    find_renewal_reason,
+    remove_abandoned_staging_folders,
+)
+from strongbox.roles.tls.crypto_assets import find_record_problem
+from strongbox.runtime.process_secrets import remove_passphrase_from_env
+from strongbox.wiring.former_hosts import locate_cluster_anchor
+
+_MAX_CERTIFICATES_SHOWN = 10
+
+
+@click.group()
+def clients() -> None:
+    """Issue, list, renew and forget client bundles.
+
+    None of these contacts a host. See `strongbox help client-setup`.
+
+    \b
+    Example:
+      strongbox clients issue billing
+    """
+
+
+@clients.command()
+@inventory_option
+@click.argument("name")
+@bundle_options
+def issue(inventory: str, name: str, **options: Any) -> None:
+    """Issue a client bundle for an application or operator.
+
+    A bundle is a folder NAME with a private key, a certificate, a truststore and client properties
+    for Java and librdkafka. An application becomes the principal User:NAME and connects to the
+    CLIENT listener. It may do nothing until access_acls allows it: see
+    `strongbox help topics-acls-quotas`. If messages_topics names the application, the bundle also
+    configures message encryption.
+
+    With --operator, the principal is User:NAME@operators and connects to the INTERNAL listener. It
+    is a super user if NAME is admin or is listed in kafka_super_users.
+
+    With --listener, the bundle follows that listener's authentication. For SCRAM, NAME is one of
+    kafka_users, and the properties contain the password. For certificates of an external CA, the
+    owner adds their own key and certificate. For OIDC, the owner adds the client secret; NAME can
+    also be an e-mail domain, for all its users.
+
+    With --csr, the client keeps its private key. The bundle has certificate.pem in place of a
+    keystore. Only the public key is taken from the CSR, whatever names it requests.
+
+    The CA passphrase proves the CA certificates in the truststore. A bundle without a certificate
+    can be made without it, with a warning.
+
+    The bundle contains secrets (folder mode 0700, files 0600) and has no other copy. Hand it over
+    securely, then delete it; for a client in tls_client_delivery, this command does both. Its
+    check.py diagnoses connection problems.
+
+    \b
+    Examples:
+      strongbox clients issue billing --location /etc/billing/kafka
+      strongbox clients issue billing --csr billing.csr
+      strongbox clients issue admin --operator
+      strongbox clients issue billing --listener PARTNERS
+    """
+    refuse_operator_with_listener(options["operator"], options["listener"])
+    cluster = load_cluster_for_cli(inventory)
+    with end_with_next_steps(list_record_folders(cluster)) as steps:
+        steps += write_bundle(cluster, inventory, name, renew=False, **options)
+
+
+@clients.command(name="list")
+@inventory_option
+@click.option(
+    "--superseded",
+    "with_superseded",
+    is_flag=True,
+    help="Add the unexpired certificates that were replaced or forgotten.",
+)
+@json_option
+def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
+    """List the bundles that were issued, and when they expire.
+
+    A client without a certificate from the cluster has no serial number and no expiry date.
+
+    \b
+    Example:
+      strongbox clients list --json
+    """
+    cluster = load_cluster_for_cli(inventory)
+    now = datetime.datetime.now(datetime.UTC)
+    is_revoked = _load_revocations(cluster)
+    described = [
+        _describe_bundle(record, now, is_superseded=is_superseded, is_revoked=is_revoked(record))
+        for record, is_superseded in _load_bundles(cluster, now, with_superseded=with_superseded)
+        if not record.is_prometheus
+    ]
+    if as_json:
+        print_json(described)
+    elif described:
+        _print_bundle_table(described)
+    else:
+        click.echo(
+            f"no bundle is recorded in {cluster.ca_folder}: see `strongbox clients issue --help`"
+        )
+
+
+def _load_bundles(
+    cluster: Cluster, now: datetime.datetime, *, with_superseded: bool
+) -> list[tuple[ClientIdentity, bool]]:
+    """Return the record of each bundle, and whether it is superseded."""
+    bundles = [(record, False) for record in load_issued_cert_records(cluster.ca_folder)]
+    if with_superseded:
+        superseded = load_superseded_certificates(cluster.ca_folder, now)
+        bundles += [(record, True) for record in superseded]
+        bundles.sort(key=lambda bundle: (bundle[0].operator, bundle[0].name, bundle[0].listener))
+    return bundles
+
+
+def _describe_bundle(
+    record: ClientIdentity, now: datetime.datetime, *, is_superseded: bool, is_revoked: bool
+) -> dict[str, object]:
+    """Return a bundle as ``--json`` prints it. Without a certificate, its fields are None."""
+    certificate, options = record.certificate, record.options
+    expiry = certificate.not_valid_after_utc if record.has_certificate else None
+    return {
+        "name": record.name,
+        "operator": record.operator,
+        "principal": f"User:{record.principal}",
+        "listener": "INTERNAL" if record.operator else record.listener or "CLIENT",
+        "serial": expiry and record.serial,
+        "issuer": expiry and certificate.issuer.rfc4514_string(),
+        "superseded": is_superseded,
+        "not_before": expiry and certificate.not_valid_before_utc.isoformat(),
+        "not_after": expiry and expiry.isoformat(),
+        "days_left": expiry and (expiry - now).days,
+        "revoked": is_revoked,
+        "own_key": bool(options.key),
+        "delivered": options.delivery == DeliveryState.DONE,
+        "undelivered": options.undelivered,
+        "out": options.out or None,
+        "location": options.location or None,
+    }
+
+
+def _print_bundle_table(bundles: Sequence[dict[str, object]]) -> None:
+    keys = ("principal", "listener", "days_left", "out", "serial")
+    states = ("own_key", "delivered", "undelivered", "superseded", "revoked")
+    rows = []
+    for bundle in bundles:
+        cells = ["" if bundle[key] is None else str(bundle[key]) for key in keys]
+        remarks = ", ".join(state.replace("_", " ") for state in states if bundle[state])
+        rows.append([*cells, remarks])
+    console = Console(highlight=False, markup=False, emoji=False, width=240)
+    console.print(build_table(("principal", "listener", "days left", "folder", "serial", ""), rows))
+
+
+@clients.command()
+@inventory_option
+@click.argument("name", required=False)
+@click.option(
+    "--all", "is_all", is_flag=True, help="Renew every listed bundle that is not revoked."
+)
+@click.option(
+    "--due",
+    "is_due",
+    is_flag=True,
+    help="Renew and deliver the due bundles of tls_client_delivery.",
+)
+@click.option(
+    "--new-signing-key",
+    is_flag=True,
+    help="Also replace writer.pem, the key that signs encrypted messages.",
+)
+@click.option(
+    "--passphrase-file",
+    metavar="FILE",
+    help="Read the CA passphrase from FILE, not from the declared source.",
+)
+@bundle_options
+def renew(
+    inventory: str,
+    name: str | None,
+    is_all: bool,
+    is_due: bool,
+    passphrase_file: str | None,
+    **options: Any,
+) -> None:
+    """Replace a client's bundle, the due ones, or all.
+
+    The new bundle has a new key and trusts the current CAs. --out, --location, --days and
+    --mechanism keep their previous values unless they are given. The previous certificate stays
+    valid until it expires: if its key has leaked, run `strongbox revoke NAME --superseded`.
+
+    A client that was issued with --csr needs --csr again: --all and --due only name it.
+
+    A bundle in tls_client_delivery goes to its delivery command. --due, for a timer or a pipeline,
+    renews those that expire soon, need a new CA, or were not delivered. It only names other due
+    bundles. Commit ca/ and ca-trust/ afterwards, also after a failure.
+
+    --all and --due skip revoked clients, and refuse a record that the trust anchor does not list.
+    A bundle that fails does not stop the others, and the exit code is 1.
+
+    \b
+    Examples:
+      strongbox clients renew billing
+      strongbox clients renew --due
+      strongbox clients renew --all
+    """
+    if [name is not None, is_all, is_due].count(True) != 1:
+        raise click.UsageError("give either a client's NAME, --due or --all")
+    given = [key.replace("_", "-") for key, value in options.items() if value and key != "days"]
+    if name is None and given:
+        raise click.UsageError(
+            f"--{given[0]} is for one client: leave it out with {'--all' if is_all else '--due'}"
+        )
+    refuse_operator_with_listener(options["operator"], options["listener"])
+    cluster = _load_for_due_renewal(inventory) if is_due else load_cluster_for_cli(inventory)
+    settings = cluster.any_host.tls
+    if passphrase_file:
+        source = {"passphrase_file": passphrase_file, "passphrase_command": None}
+        settings = settings.model_copy(update=source)
+    options["keyring"] = CaKeyring.from_settings(settings)
+    with end_with_next_steps(list_record_folders(cluster)) as steps:
+        if is_due:
+            failures: list[str] = []
+            with skipping_damaged_records(failures.append):
+                _renew_due(cluster, inventory, options, failures)
+        elif name is None:
+            _renew_all(cluster, inventory, options)
+        else:
+            steps += write_bundle(cluster, inventory, name, renew=True, **options)
+
+
+@clients.command()
+@inventory_option
+@click.argument("name")
+@operator_option
+@listener_option
+def forget(inventory: str, name: str, operator: bool, listener: str) -> None:
+    """Remove a client from the list, without revoking it.
+
+    CA rotations no longer wait for it. Without --listener, it is removed for all listeners. To
+    block it, see `strongbox revoke`.
+
+    \b
+    Example:
+      strongbox clients forget billing
+    """
+    refuse_operator_with_listener(operator, listener)
+    cluster = load_cluster_for_cli(inventory)
+    with end_with_next_steps(list_record_folders(cluster)):
+        forget_client(cluster, name, operator, listener)
+
+
+def _load_for_due_renewal(inventory: str) -> Cluster:
+    """Return the cluster despite invalid settings on which no renewal depends."""
+    try:
+        return load_cluster_for_cli(inventory)
+    except SettingsError:
+        cluster = read_cluster_and_inventory(inventory, is_essential=True)[0]
+    remove_passphrase_from_env(cluster)
+    return cluster
+
+
+def _list_revoked(cluster: Cluster) -> frozenset[str]:
+    return revocation_list.load(cluster.ca_folder, locate_cluster_anchor(cluster)).principals
+
+
+def _load_revocations(cluster: Cluster) -> Callable[[ClientIdentity], bool]:
+    """Return a test of whether a client's principal or its certificate is revoked."""
+    principals = _list_revoked(cluster)
+    entries = list_known_revocations(cluster.ca_folder, locate_cluster_anchor(cluster))
+    return lambda record: (
+        record.principal in principals or is_certificate_revoked(record.certificate, entries)
+    )
+
+
+def _find_refusal(item: ClientIdentity, issuer: ClientCertIssuer) -> str:
+    """Return why a bundle may be renewed only by name; empty if its record can be believed."""
+    records = issuer.records
+    if records.is_suspended(item.bundle_name):
+        return (
+            f"was revoked or forgotten, so {records.anchor} suspends its renewal: if it should "
+            f"have a new key, and its destination is safe, run `{item.command}`"
+        )
+    problem = find_record_problem(item, issuer.authorities) if item.has_certificate else ""
+    if problem := problem or records.find_problem(item):
+        return (
+            f"its record {problem}: restore it from Git or, if you did issue it, run "
+            f"`{item.command}`"
+        )
+    return ""
+
+
+def _separate_own_keys(
+    cluster: Cluster, issuer: ClientCertIssuer, fraction: float | None
+) -> tuple[list[ClientIdentity], list[str]]:
+    """Name the clients that keep their key. Return the records of the others, and any failures.
+
+    :param fraction: name only those that are due by this tls_renew_fraction.
+    """
+    listed, is_revoked = issuer.keys.list_own_key_bundles(), _load_revocations(cluster)
+    records = load_issued_cert_records(cluster.ca_folder)
+    # Revoking a client by name removes its record, too.
+    missing = listed.intersection(issuer.records.list_missing())
+    others = []
+    failures = [
+        f"{name}: keeps its own key, and its record is gone: restore {cluster.ca_folder} from Git, "
+        "or issue it again with --csr"
+        for name in sorted(missing)
+    ]
+    for item in records:
+        name = item.bundle_name
+        if is_revoked(item) or not (name in listed or item.options.key):
+            others.append(item)
+            continue
+        command = replace(item, options=replace(item.options, key=OWN_KEY)).command
+        if problem := issuer.records.find_problem(item):
+            failures.append(
+                f"{name}: its record {problem}: restore it from Git or, with a CSR from its owner, "
+                f"run `{command}`"
+            )
+        elif name in cluster.any_host.tls.client_delivery:
+            failures.append(f"{name}: keeps its own key: remove it from tls_client_delivery")
+        elif fraction is None or (reason := find_renewal_reason(item, issuer, fraction, None)):
+            due = "" if fraction is None else f"{reason}, but it "
+            click.echo(
+                f"{name}: {due}keeps its own key: ask for a CSR, and run "
+                f"`{replace_inventory_placeholder(command)}`"
+            )
+    return others, failures
+
+
+def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
+    is_revoked = _load_revocations(cluster)
+    selected = []
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
+    renewable, failures = _separate_own_keys(cluster, issuer, None)
+    for item in renewable:
+        if item.is_prometheus:
+            command = replace_inventory_placeholder(item.command)
+            click.echo(f"{item.principal}: is no bundle: renew it with `{command}`")
+        elif is_revoked(item):
+            click.echo(f"{item.principal}: is revoked, so it is not renewed")
+        elif refusal := _find_refusal(item, issuer):
+            failures.append(f"{item.principal}: {refusal}")
+        else:
+            selected.append(item)
+    _renew_each(cluster, inventory, selected, options, failures)
+
+
+def _renew_due(
+    cluster: Cluster, inventory: str, options: dict[str, Any], failures: list[str]
+) -> None:
+    remove_abandoned_staging_folders()
+    settings, revoked = cluster.any_host.tls, _list_revoked(cluster)
+    issuer = replace(
+        ClientCertIssuer.from_settings(settings, cluster.name), keyring=options["keyring"]
+    )
+    records = {record.bundle_name: record for record in load_issued_cert_records(cluster.ca_folder)}
+    renewable, refusals = _separate_own_keys(cluster, issuer, settings.renew_fraction)
+    failures += refusals
+    failures += [
+        f"{name}: is in tls_client_delivery, but not in `strongbox clients list`: create its first "
+        f"bundle with `strongbox clients issue {name}`, or correct or remove the entry"
+        for name in settings.client_delivery
+        if name not in records and name.partition("/")[0] not in revoked
+    ]
+    selected, is_revoked = [], _load_revocations(cluster)
+    for item in renewable:
+        name = item.bundle_name
+        declared = settings.client_delivery.get(name)
+        location = resolve_bundle_install_path(Path(), declared.location) if declared else None
+        if is_revoked(item):
+            click.echo(f"{name}: is revoked, so it is not renewed")
+        elif declared and (refusal := _find_refusal(item, issuer)):
+            failures.append(f"{name}: {refusal}")
+        elif declared and (problem := find_delivery_problem(declared)):
+            # Also if it is not due: earlier releases recorded such a delivery as done.
+            failures.append(f"{name}: {problem}; then run `{item.command}`")
+        elif reason := find_renewal_reason(item, issuer, settings.renew_fraction, location):
+            if declared:
+                click.echo(f"{name}: {reason}")
+                selected.append(item)
+            else:
+                # Renewing it would end the warnings, although nobody has installed the bundle.
+                command = replace_inventory_placeholder(item.command)
+                click.echo(
+                    f"{name}: {reason}, but it is not in tls_client_delivery: run `{command}`"
+                )
+    _renew_each(cluster, inventory, selected, options, failures)
+
+
+def _renew_each(
+    cluster: Cluster,
+    inventory: str,
+    selected: Sequence[ClientIdentity],
+    options: dict[str, Any],
+    refusals: Sequence[str],
+) -> None:
+    """Renew as many of the bundles as possible, then raise for the others and for *refusals*."""
+    renewed, failures = 0, [*refusals]
+    is_brief = len(selected) > _MAX_CERTIFICATES_SHOWN
+    for item in selected:
+        own = options | {"operator": item.operator, "listener": item.listener}
+        try:
+            write_bundle(cluster, inventory, item.name, renew=True, is_brief=is_brief, **own)
+            renewed += 1
+        except DeliveryError as error:
+            failures.append(f"{item.bundle_name}: {error}")
+        except (CliError, OperatorError, CustodyError) as error:
+            failures.append(f"{item.principal}: {error}; then run `{item.command}`")
+    click.echo(f"{count_with_noun(renewed, 'bundle')} renewed")
+    if failures:
+        raise CliError("\n".join(failures))

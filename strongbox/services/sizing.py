@@ -1,0 +1,44 @@
+"""Chooses heaps and thread counts for a host's memory and cores, by rules of thumb. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from strongbox.services.host.resources import Resources
+from strongbox.services.jvm_option_validation import parse_heap_mib
+
+NETWORK_THREADS = "num.network.threads"
+# Rules of thumb for what a JVM takes besides its heap, and for the operating system.
+_JVM_OVERHEAD_MIB, _SYSTEM_MIB = 200, 256
+
+
+def choose_broker_heap(host: Resources) -> str:
+    """Return up to a quarter of the memory. The rest is mostly for the page cache."""
+    return _choose_heap(host.memory_mib / 4, ("384m", "512m", "1g", "2g", "4g", "6g"))
+
+
+def choose_controller_heap(host: Resources, has_broker: bool) -> str:
+    return _choose_heap(host.memory_mib / (8 if has_broker else 4), ("192m", "256m", "512m", "1g"))
+
+
+def _choose_heap(share_mib: float, sizes: Sequence[str]) -> str:
+    # The kernel reports less memory than the machine's nominal size.
+    fitting = [size for size in sizes if parse_heap_mib(size) <= share_mib * 1.2]
+    return fitting[-1] if fitting else sizes[0]
+
+
+def estimate_needed_memory_mib(heaps: Iterable[str]) -> int:
+    """Return the least memory for a host that runs a JVM for each heap."""
+    return _SYSTEM_MIB + sum(parse_heap_mib(heap) + _JVM_OVERHEAD_MIB for heap in heaps)
+
+
+def choose_broker_threads(host: Resources, heap: str) -> dict[str, int]:
+    """Return a broker's thread properties, none of them below Kafka's default."""
+    # Threads need heap, and each I/O thread lowers the limit of `record_size_limit`.
+    cores = min(host.cores, parse_heap_mib(heap) // 256)
+    return {
+        NETWORK_THREADS: min(max(cores, 3), 16),  # for each listener; they do its TLS work
+        "num.io.threads": min(max(2 * cores, 8), 16),
+        "num.replica.fetchers": min(max(cores // 4, 1), 4),
+        "num.recovery.threads.per.data.dir": min(max(cores // 2, 2), 8),
+    }

@@ -1,0 +1,1 @@
+"""Inspects an existing Kafka cluster before a takeover."""

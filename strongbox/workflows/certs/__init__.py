@@ -1,0 +1,1 @@
+"""Lists the certificates of a cluster, and when they expire."""

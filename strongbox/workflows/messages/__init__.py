@@ -1,0 +1,1 @@
+"""Reads which message keys the topics still need, and disables a key."""

@@ -1,0 +1,1 @@
+"""Follows the mirroring between two clusters."""

@@ -1,0 +1,1 @@
+"""Revokes principals and certificates, and has every server confirm that."""

@@ -1,0 +1,1 @@
+"""Observes a running cluster, and derives the findings of ``strongbox status``."""
