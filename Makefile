@@ -46,7 +46,7 @@ help:
 	@echo 'make test-long all tests, for hours; resumes on the same commit'
 	@echo '               [RESUME=0] [PART=TEXT] [MINUTES=N] [LIST=1]'
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
-	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
+	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/lab.md'
 	@echo 'make check     lint, types, unit and fake-host tests; needs no root'
 	@echo '               its parts are make check-unit and make check-fake'
 	@echo 'make picture   renews docs/report.png from the newest report of the lab'

@@ -1,4 +1,4 @@
-# Machines with disks and a kernel of their own, for libvirt and VirtualBox: docs/vagrant.md.
+# Machines with disks and a kernel of their own, for libvirt and VirtualBox: docs/lab.md.
 # Which machines, lab/vagrant/plan.py says; how each is reached, this writes down for
 # inventories/vagrant.py.
 require "fileutils"

@@ -43,7 +43,7 @@ plugins:
         reach-hosts.md: ssh-and-offline-hosts.md
         refusals.md: refused-disks.md
         rights.md: topics-acls-quotas.md
-        rotation.md: certificate-rotation.md
+        rotation.md: certificates.md
         systems.md: support-matrix.md
         upgrades.md: upgrade-strongbox.md
 
@@ -51,16 +51,12 @@ nav:
   - Start:
       - Overview: index.md
       - tutorial.md
-      - comparison.md
       - lab.md
-      - vagrant.md
       - limitations.md
   - Install:
       - requirements.md
-      - prepare-hosts.md
       - ssh-and-offline-hosts.md
       - install.md
-      - shared-hosts.md
       - aws.md
       - production.md
       - roles.md
@@ -70,20 +66,16 @@ nav:
       - revocation.md
   - Security:
       - encryption.md
-      - fips.md
       - threat-model.md
       - hardening.md
       - log-redaction.md
       - cves.md
       - kafka-plugins.md
-      - key-exchange.md
   - Certificates:
       - certificates.md
-      - certificate-rotation.md
       - company-root.md
       - external-ca.md
       - ca-keys.md
-      - crl.md
   - Clients:
       - authentication.md
       - oidc.md
@@ -102,7 +94,6 @@ nav:
       - ci.md
       - restarts.md
       - scaling.md
-      - controllers.md
       - metrics.md
       - connect.md
       - disaster-recovery.md
@@ -118,7 +109,6 @@ nav:
       - schema-registry.md
   - For auditors:
       - verify.md
-      - report-signing.md
       - key-inventory.md
       - audit.md
   - Reference:
@@ -129,11 +119,5 @@ nav:
       - ports.md
       - support-matrix.md
       - known-gaps.md
-      - folder-files.md
       - refused-disks.md
       - python-api.md
-      - message-format.md
-      - benchmarks.md
-  - For contributors:
-      - architecture.md
-      - extending.md

@@ -1,7 +1,8 @@
 """Writes the test vectors: ``python libraries/vectors/make.py``.
 
-It builds records from docs/message-format.md alone, with fixed keys, salts and nonces, and without
-the libraries under test. Each record that must be refused has the name of the failing check.
+It builds records from libraries/message-format.md alone, with fixed keys, salts and nonces, and
+without the libraries under test. Each record that must be refused has the name of the failing
+check.
 """
 
 from __future__ import annotations
@@ -384,7 +385,7 @@ def vectors() -> dict[str, object]:
     long_topic = LONG_TOPIC.decode()
     writers = f"payments:{_public(PAYMENTS)},payments:{_public(BILLING)},billing:{_public(BILLING)}"
     return {
-        "about": "docs/message-format.md; made by make.py; binary values in hex",
+        "about": "libraries/message-format.md; made by make.py; binary values in hex",
         "reader": {
             "strongbox.domain": "production",
             "strongbox.keys.orders": f"aws-kms:{ARN},vault:transit/orders,age:orders-2026",

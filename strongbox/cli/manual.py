@@ -19,32 +19,27 @@ _CHANGELOG = Path(__file__).parents[1] / "CHANGELOG.md"
 PAGE_ALIASES = {
     "adopt": "existing-cluster takeover",
     "audit": "audit-log siem",
-    "authentication": "access listeners mtls principal-mapping principals sasl scram users",
+    "authentication": "access crl crls listeners mtls ocsp principals sasl scram users",
     "aws": "ebs ec2",
     "backup": "backups restore snapshots",
-    "benchmarks": "bench performance",
     "ca-keys": "hsm pkcs11",
-    "certificate-rotation": "ca-rotation rotation",
-    "certificates": "ca cas certs pki renewal",
+    "certificates": "ca ca-rotation cas certificate-rotation certs pki renewal rotation",
     "changelog": "release-notes",
     "client-setup": "bundles client clients",
     "commands": "cli deploys",
     "company-root": "chain intermediate-ca subordinate-ca",
-    "comparison": "cp-ansible strimzi",
     "connect": "connectors kafka-connect",
-    "controllers": "kraft",
-    "crl": "crls ocsp",
     "custody": "key-management kmip kms vault",
     "cves": "cve vulnerabilities",
     "disaster-recovery": "dr failback failover mirror mirroring mirrormaker other-site",
-    "encryption": "cipher-suites ciphers security tls",
+    "encryption": "cipher-suites ciphers fips key-exchange post-quantum pqc security tls",
     "external-ca": "corporate-ca",
     "index": "overview readme",
     "install": "getting-started installation quickstart",
     "kafka-plugins": "plugins",
-    "key-exchange": "hybrid ml-kem post-quantum pqc",
     "kraft-migration": "migrate migration zookeeper-to-kraft",
-    "limitations": "limits unsupported",
+    "lab": "vagrant",
+    "limitations": "comparison cp-ansible limits strimzi unsupported",
     "log-redaction": "logging logs redaction",
     "messages": "end-to-end-encryption message-encryption",
     "messages-java": "java",
@@ -54,10 +49,10 @@ PAGE_ALIASES = {
     "outages": "disk-full power-loss status",
     "ports": "firewall",
     "refused-disks": "refusals",
-    "requirements": "sizing",
+    "requirements": "prepare-hosts shared-hosts sizing",
     "restarts": "patching restart rolling-restart rolling-restarts",
     "revocation": "revoke",
-    "scaling": "rack-awareness reassignment",
+    "scaling": "controllers kraft rack-awareness reassignment",
     "settings": "config configuration",
     "ssh-and-offline-hosts": "bastion reach-hosts ssh",
     "support-matrix": "operating-systems systems",
@@ -66,7 +61,7 @@ PAGE_ALIASES = {
     "troubleshooting": "errors",
     "upgrade-kafka": "kafka-upgrade rolling-upgrade",
     "upgrade-strongbox": "upgrades",
-    "verify": "claims compliance evidence reports",
+    "verify": "claims compliance evidence report-signing reports",
     "volume-keys": "key-rotation recovery-key",
     "volumes": "disks luks",
 }
@@ -223,12 +218,10 @@ def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     """Return the sections that best match `words`, as text grouped by page.
 
     A passage with all words as they were typed counts more, and matches also inside longer words.
-    Further pages are named if a section has all words. The contributors' pages are left out.
+    Further pages are named if a section has all words.
     """
     words = [word.replace("\u2019", "'") for word in words]  # as in a pasted question
     index = _read_text(pages["index"]) if "index" in pages else ""
-    for_contributors = index.partition("\n## For contributors")[2]
-    pages = {name: path for name, path in pages.items() if f"({name}.md)" not in for_contributors}
     titles = {name: _read_page_title(path) for name, path in pages.items()}
     sections = [
         section

@@ -76,7 +76,7 @@ NEEDS = SITE_NEEDS
 def site(cluster: Cluster | None = None) -> None:
     """Install the cluster, or bring its hosts to the declared state.
 
-    Every host goes through the stages below, which docs/architecture.md describes. pyinfra first
+    Every host goes through the stages below, which ARCHITECTURE.md describes. pyinfra first
     calls this function for each host to plan its operations, and executes them afterwards.
 
     :param cluster: the cluster in the migration or takeover phase to move to. By default, the

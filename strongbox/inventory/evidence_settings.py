@@ -101,7 +101,7 @@ _SIGNED_REPORTS = Recommended(
     title="Sign the reports",
     why="Otherwise, whoever can write to the stored reports can change them unnoticed.",
     value="~/.ssh/strongbox-reports",
-    page="report-signing",
+    page="verify",
     judge=lambda path: "" if path.strip() else "is not set",
     then=["strongbox run verify"],
 )

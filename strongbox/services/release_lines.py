@@ -1,6 +1,6 @@
 """Describes each Kafka release line that strongbox supports, in one record. Pure.
 
-docs/extending.md has the steps for a new line.
+EXTENDING.md has the steps for a new line.
 """
 
 from __future__ import annotations

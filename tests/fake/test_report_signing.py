@@ -22,7 +22,9 @@ from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.unit.roles.evidence.report_support import FOUND, NOW, report
 
 SET_UP, VERIFY = re.findall(
-    r"```sh\n(.*?)```", (PROJECT / "docs/report-signing.md").read_text(), re.S
+    r"```sh\n(.*?)```",
+    (PROJECT / "docs/verify.md").read_text().partition("# Sign reports\n")[2],
+    re.S,
 )
 
 

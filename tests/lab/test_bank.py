@@ -128,7 +128,7 @@ def test_bad_record_goes_to_the_dead_letter_queue_and_other_records_continue(ban
 
 
 def test_internal_cas_are_rotated_under_load_without_restart(bank: Bank) -> None:
-    """By the steps of docs/certificate-rotation.md."""
+    """By the steps of docs/certificates.md."""
     rotate = ("-m", "pyinfra", str(bank.inventory), ROTATE, "-y")
     pids = bank.cluster.everywhere(_PIDS)
     with bank.orders_come():

@@ -26,7 +26,7 @@ JAVA = f"{FOLDER}/java/bin/java"
 
 
 def install_bouncy_castle(cluster, folder):
-    """Give the host a Java runtime with the module built in, as docs/fips.md describes."""
+    """Give the host a Java runtime with the module built in, as docs/encryption.md describes."""
     fips_java.build(folder)
     fips_java.link_runtime(folder, FOLDER)
     packed = subprocess.check_output(["tar", "-cC", folder, "java", "modules"])

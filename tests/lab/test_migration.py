@@ -34,7 +34,7 @@ def shared(ready):
 
 
 def test_moving_a_zookeeper_server_out_loses_no_record(shared, tmp_path):
-    """Follows docs/shared-hosts.md."""
+    """Follows docs/requirements.md."""
     with shared.under_load("moved", tmp_path / "done", RATE) as report:
         shared.ssh("kafka1", "systemctl disable --now zookeeper")
         shared.resize(*WITH_ZOOKEEPER, "--zookeepers", "1")

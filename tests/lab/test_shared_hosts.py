@@ -75,7 +75,7 @@ def test_single_host_cluster_restarts_with_a_no_redundancy_warning(shared):
 
 
 def test_single_host_cluster_is_expanded_to_three_hosts_and_keeps_its_records(shared):
-    """Follows docs/shared-hosts.md."""
+    """Follows docs/requirements.md."""
     shared.resize("--brokers", "3", "--shared-controllers", "3")
     meanwhile = (
         "--data", "kafka_min_insync_replicas=1", "--data", "kafka_allow_acks_from_one_replica=True",

@@ -46,7 +46,7 @@ def set_up_signing(cluster):
     home = cluster.lab.folder
     (home / ".ssh").mkdir(exist_ok=True)
     if not (cluster.folder / "report_signers").exists():
-        _shell(_find_block("report-signing.md", "-t ed25519"), cluster.folder, HOME=str(home))
+        _shell(_find_block("verify.md", "-t ed25519"), cluster.folder, HOME=str(home))
     cluster.declare(evidence_signing_key=str(home / ".ssh/strongbox-reports"))
 
 
@@ -89,7 +89,7 @@ def verify_records(cluster):
     """Verify each erasure record as an auditor does. Return its serial number, by volume."""
     serials = {}
     for folder in (cluster.lab.evidence / "lab.erasures").iterdir():
-        script = _find_block("report-signing.md", "-Y verify")
+        script = _find_block("verify.md", "-Y verify")
         _shell(script, folder, SIGNERS=str(cluster.folder / "report_signers"))
         record = json.loads((folder / "erasure.json").read_text())
         assert record["host_decommissioned"] and record["deleted_key_backups"]

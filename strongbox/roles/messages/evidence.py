@@ -1,7 +1,7 @@
 """Checks message encryption by comparing the encryption header at the start of sampled record
 values with the topics' settings.
 
-docs/message-format.md specifies this header, the "head". Reading it needs no key.
+libraries/message-format.md specifies this header, the "head". Reading it needs no key.
 """
 
 from __future__ import annotations

@@ -340,7 +340,7 @@ _GAPS = (
         statement="Whoever can write to `ca/` can edit the records of certificates that an "
         "earlier release issued, and so hide or misdate a client's key.",
         fix="Run `strongbox ca sign`, and commit `ca-trust/`.",
-        page="folder-files.md#records-issuers-and-csrs",
+        page="threat-model.md#records-issuers-and-csrs",
     ),
     KnownGap(
         "files-outside-the-anchor",
@@ -351,7 +351,7 @@ _GAPS = (
         statement="The CAs in a new listener's `issuers` file are trusted on first use. Other "
         "files that settings name, such as a `ca_file`, are not authenticated.",
         fix="Review changes to those files like the inventory.",
-        page="folder-files.md#what-authenticates-each-file",
+        page="threat-model.md#what-authenticates-each-file",
     ),
     KnownGap(
         "unconverted-ca-directory",
@@ -534,7 +534,7 @@ _GAPS = (
         statement="A Connect plugin on a broker's host can pose as that broker or its controller "
         "while it is down.",
         fix="Move the workers to their own hosts, and remove `connect_beside_broker`.",
-        page="shared-hosts.md",
+        page="requirements.md#run-several-services-on-one-host",
         settings=("connect_beside_broker",),
     ),
     KnownGap(
@@ -580,7 +580,7 @@ _GAPS = (
         statement="Readers of encrypted messages can forge records. Brokers see record keys and "
         "headers, and can drop, repeat or move records.",
         fix="Sign and number messages in the application.",
-        page="message-format.md#what-is-not-protected",
+        page="messages.md",
     ),
     KnownGap(
         "readers-cache-keys",
@@ -591,7 +591,7 @@ _GAPS = (
         statement="Running readers can still decrypt for 48 hours after a message key is deleted. "
         "They accept injected plaintext until a topic's `clear_until`.",
         fix="Restart them, and keep that period short.",
-        page="message-format.md#what-is-not-protected",
+        page="messages.md",
     ),
     KnownGap(
         "writer-repeats-nonce",
@@ -602,7 +602,7 @@ _GAPS = (
         statement="A writer of encrypted messages that is restored from a memory snapshot can "
         "repeat a nonce.",
         fix="Reset it after a restore.",
-        page="message-format.md#snapshots-and-random-numbers",
+        page="messages.md",
     ),
     KnownGap(
         "unwanted-message-readers",
@@ -679,7 +679,7 @@ _GAPS = (
         title="Compliance reports are not signed",
         statement="Whoever can write to the stored reports can change them unnoticed.",
         fix="Sign them with `evidence_signing_key`.",
-        page="report-signing.md",
+        page="verify.md#signed-reports",
         settings=("evidence_signing_key",),
     ),
     KnownGap(

@@ -491,7 +491,7 @@ def _assess_redundancy(cluster: Cluster, places: SettingPlaces) -> Item:
         rank=8,
         title="Survive the loss of a host",
         why="With fewer than three replicas and voters, one failure stops writes or loses records.",
-        page="shared-hosts" if len(cluster.nodes) == 1 else "scaling",
+        page="requirements" if len(cluster.nodes) == 1 else "scaling",
     )
     problems: list[str] = []
     steps: list[Step] = []

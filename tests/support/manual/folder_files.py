@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-_PAGE = Path(__file__).parents[3] / "docs/folder-files.md"
+_PAGE = Path(__file__).parents[3] / "docs/threat-model.md"
 #: What a killed `atomic_write` leaves. Nothing reads it.
 _PARTIAL = re.compile(r"\..*\.[0-9a-f]{16}")
 CHANGES = ("replaced", "rolled back", "deleted")
@@ -29,7 +29,7 @@ class FileKind:
 
 
 def _read_kinds():
-    section = _PAGE.read_text().partition("\n## What authenticates each file\n")[2]
+    section = _PAGE.read_text().partition("\n### What authenticates each file\n")[2]
     for line in section.partition("\n## ")[0].splitlines():
         cells = [cell.strip() for cell in line.strip("|").split("|")]
         named = re.findall(r"`(.+?)`", cells[0]) if line.startswith("|") else ()

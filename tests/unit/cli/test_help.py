@@ -180,7 +180,7 @@ def test_a_page_is_shown_by_any_of_its_names(pages, asked, page):
         ("reach-hosts", "ssh-and-offline-hosts"),
         ("refusals", "refused-disks"),
         ("rights", "topics-acls-quotas"),
-        ("rotation", "certificate-rotation"),
+        ("rotation", "certificates"),
         ("systems", "support-matrix"),
         ("upgrades", "upgrade-strongbox"),
     ],
@@ -264,11 +264,6 @@ def test_a_synonym_finds_a_section_after_the_word_itself(pages):
     assert run("help -s jump rope").exit_code == 1
 
 
-def test_pages_for_contributors_are_shown_but_not_searched():
-    assert "Import layers" in run("help architecture").output
-    assert "architecture" not in run("help -s import layers").output
-
-
 @pytest.mark.parametrize("asked", ['a"b', "NEAR(acl", "acl* -x", "text:acl", "_", "^acl AND"])
 def test_query_syntax_of_sqlite_is_only_text(pages, asked):
     shown = run(f"help -s -- {shlex.quote(asked)}")
@@ -326,11 +321,11 @@ def test_a_search_quotes_six_sections_and_names_the_other_pages(pages):
     ("question", "page", "heading"),
     [
         ("renew client certificate", "client-setup", "Renew a bundle"),
-        ("is it FIPS compliant?", "fips", "What you may claim"),
+        ("is it FIPS compliant?", "encryption", "What you may claim"),
         ("disk is full", "outages", "When a disk is full"),
         ("how do I add a broker?", "scaling", "Add a broker"),
         ("who deleted a topic?", "audit", "Search the audit log"),
-        ("I lost the CA passphrase", "certificate-rotation", "Recover from lost CAs"),
+        ("I lost the CA passphrase", "certificates", "Recover from lost CAs"),
         ("resetting consumer offsets", "operations", "Inspect and reset groups"),
     ],
 )

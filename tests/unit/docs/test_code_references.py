@@ -80,9 +80,9 @@ def find_unlisted_imports(source):
     return used - listed
 
 
-@pytest.mark.parametrize("page", ["architecture.md", "extending.md", "python-api.md"])
+@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "EXTENDING.md", "docs/python-api.md"])
 def test_source_paths_exist(page):
-    paths = re.findall(r"`([\w./]+(?:\.py|/))`", (PROJECT / "docs" / page).read_text())
+    paths = re.findall(r"`([\w./]+(?:\.py|/))`", (PROJECT / page).read_text())
     assert paths
     assert [path for path in paths if not path_exists(path)] == []
 

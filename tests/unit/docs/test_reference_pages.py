@@ -37,10 +37,6 @@ def test_commands_page_matches_its_generator():
         assert f"### deploys/{deploy.name}\n" in page
 
 
-def test_benchmarks_page_is_a_symlink_to_the_bench_readme():
-    assert (PROJECT / "docs/benchmarks.md").resolve() == PROJECT / "bench/README.md"
-
-
 def test_pages_that_the_code_names_exist():
     for path in (PROJECT / "strongbox").rglob("*.py"):
         for name in re.findall(r"`strongbox\s+help\s+([a-z][a-z-]*)`", path.read_text()):
@@ -67,10 +63,8 @@ def _anchors(page):
 
 
 def test_files_and_headings_that_the_pages_name_exist():
-    pages = [
-        PROJECT / name for name in ("README.md", "CHANGELOG.md", "SECURITY.md", "bench/README.md")
-    ]
-    for page in [*pages, *(PROJECT / "docs").glob("*.md")]:
+    patterns = ("*.md", "docs/*.md", "libraries/*.md", "bench/README.md")
+    for page in (path for pattern in patterns for path in PROJECT.glob(pattern)):
         for target, anchor in re.findall(r"\]\(([^)#]*)#?([^)]*)\)", page.read_text()):
             if not target.startswith("http"):
                 there = page.parent / target if target else page
