@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
-from tests.machine.software import compiled, jars
+from tests.support.local.software import compiled, jars
 
 _HERE = Path(__file__).parent
 # Where the Java sources are, and where they were up to release 8726355.

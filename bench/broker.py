@@ -59,7 +59,7 @@ from bench.delayed_loopback import enter_own_network, round_trip
 from bench.figures import format_ratio, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
-from tests.machine.local_cluster_support import LocalCluster
+from tests.support.local.local_cluster import LocalCluster
 
 _PARTITIONS_PER_TOPIC = 10
 # librdkafka visits all its partitions for each request, and would be the bottleneck.

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from tests.machine.local_cluster_support import LocalBroker
+from tests.support.local.local_cluster import LocalBroker
 
 _WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
 

@@ -30,8 +30,8 @@ from bench.broker_work import Meter
 from bench.figures import format_ratio, options, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from tests.machine.local_cluster_support import LocalBroker, LocalCluster
 from tests.support.clients.produce_requests import make_header
+from tests.support.local.local_cluster import LocalBroker, LocalCluster
 
 _CHECKED, _UNCHECKED = "encrypted", "unchecked"
 _OTHER_RULES = [f"other-{number}{'*' * (number % 2)}" for number in range(100)]

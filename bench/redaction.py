@@ -28,8 +28,8 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release, unpack
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from tests.machine.software import compiled
 from tests.support.execution.speed import JAVA
+from tests.support.local.software import compiled
 
 LAB = OwnLab("redact", optimised=True)
 _ssh = partial(LAB.ssh, "kafka1")

@@ -23,7 +23,7 @@ _HEADS = ("`strongbox`", "Time (s)", "CPU (s)", "CPU on hosts (s)", "Memory (MiB
 
 
 def _format_costs(lines: Iterable[str]) -> str:
-    """:param lines: as written by tests/scenarios/long/size_support.py."""
+    """:param lines: as written by tests/support/scenarios/long/size.py."""
     costs: dict[str, dict[int, list[float]]] = {}
     for command, size, figures in map(json.loads, lines):
         costs.setdefault(command, {})[size] = figures

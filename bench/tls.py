@@ -35,7 +35,7 @@ from bench.broker_work import cpu_seconds_since, make_orders, read_cpu_ns
 from bench.figures import format_ratio, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
-from tests.machine.local_cluster_support import LocalBroker, LocalCluster
+from tests.support.local.local_cluster import LocalBroker, LocalCluster
 
 _MIB = 1 << 20
 _TURN_MIB = 16

@@ -104,6 +104,6 @@ def libs() -> Path:
     """The folder with the jars of Kafka 3."""
     # Imported here, as this loads much of strongbox.
     from lab.dist.__main__ import KAFKA_3
-    from tests.machine.software import jars
+    from tests.support.local.software import jars
 
     return jars(KAFKA_3)

@@ -1,4 +1,4 @@
-"""The types of the catalogue of known security gaps, which is in `workflows.readiness.known_gaps`."""
+"""The types of the catalogue of known security gaps, in `workflows.readiness.known_gaps`."""
 
 from __future__ import annotations
 

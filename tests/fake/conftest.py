@@ -109,9 +109,9 @@ def _environment():
 
 @pytest.fixture(scope="session")
 def ready():
-    """The fork server that starts each run: see tests/fake/ready.py."""
+    """The fork server that starts each run: see tests/support/recorded/ready.py."""
     with subprocess.Popen(
-        [sys.executable, "-m", "tests.fake.ready"], cwd=PROJECT, env=_environment(),
+        [sys.executable, "-m", "tests.support.recorded.ready"], cwd=PROJECT, env=_environment(),
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
     ) as process:  # fmt: skip
         yield process

@@ -33,12 +33,12 @@ from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.names import luks_uuid
 from tests.fake.conftest import PROJECT, ended, forked_run
-from tests.fake.output_support import Lost
 from tests.support.aws.simulated import REGION, SimulatedAws
+from tests.support.disks.volumes import EMPTY
 from tests.support.hosts.call_replies import answer
 from tests.support.hosts.ssh_host import KEY, SshHost
 from tests.support.manual import entry_point_project as page
-from tests.unit.volumes_support import EMPTY
+from tests.support.recorded.output import Lost
 
 HARDENED = Protection("0077", "0", NO_JVM_DUMPS, False)
 KAFKA = ObservedService("kafka", "kafka", "0", HARDENED, HARDENED)

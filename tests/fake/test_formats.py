@@ -1,7 +1,7 @@
 """What each release stored opens after the upgrade steps: tests/data/formats/FORMAT.
 
 Each release's own code wrote it. ``make.py`` there writes ``folder`` and ``audit``, and
-``evidence`` is what the first test in the release's tests/fake/test_verify.py leaves. Messages
+``evidence`` is what the first test in the release's test_verify.py leaves. Messages
 exist since format 2, and audit logs since format 4, whose log is in tests/data/audit.
 """
 
@@ -19,8 +19,8 @@ from strongbox.pki import revoked_certificates
 from strongbox.roles.access import revocation_list
 from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.fake.conftest import ended, forked_run
+from tests.support.pki.ca_directory import WORDS, snapshot
 from tests.support.releases.upgrade_steps import edit_folder
-from tests.unit.ca_directory import WORDS, snapshot
 
 FORMATS = Path(__file__).parents[1] / "data/formats"
 CA, ANCHOR, BUNDLE = Path("ca/payments"), Path("ca-trust/payments"), Path("clients/billing")

@@ -14,8 +14,8 @@ from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import _RECORDS, assert_none, secrets
 from tests.support.monitoring.siem_host import Siem, received
+from tests.support.pki.tls import canary
 from tests.support.verification.verify_runs import answers, assert_verified, verify
-from tests.unit.tls_support import canary
 
 pytestmark = takes_long
 

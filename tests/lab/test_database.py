@@ -35,9 +35,9 @@ from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, INSTALLED
 from tests.support.leaks.secret_search import _LEFT, assert_none
 from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, renew_identities
+from tests.support.pki.tls import canary
 from tests.support.verification.deviations import UPDATE
 from tests.support.verification.verify_runs import answers
-from tests.unit.tls_support import canary
 
 pytestmark = takes_long
 WORKERS = ("connect1", "connect2")

@@ -24,7 +24,7 @@ from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.manual import entry_point_project as page
 from tests.support.pki.company_ca import ISSUING
-from tests.unit.tls_support import pem
+from tests.support.pki.tls import pem
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 

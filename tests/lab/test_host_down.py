@@ -16,8 +16,8 @@ from tests.support.cluster.run_results import failure_output, nothing_lost, serv
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.pki.tls import canary
 from tests.support.verification.verify_runs import VERIFY, answers
-from tests.unit.tls_support import canary
 
 pytestmark = takes_long
 DRIVER = os.environ.get("STRONGBOX_LAB_DRIVER", NSPAWN)

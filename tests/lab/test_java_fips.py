@@ -9,7 +9,6 @@ from ssl import TLSVersion
 
 import pytest
 
-from tests.scenarios import revocation_support as revocation
 from tests.support.clients.lab_clients import exchange
 from tests.support.clients.tls_connections import ALL
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
@@ -18,6 +17,7 @@ from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import fips_java
 from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, serials
+from tests.support.scenarios import revocation
 from tests.support.verification.verify_runs import VERIFY, answers
 
 pytestmark = takes_long

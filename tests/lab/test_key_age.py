@@ -19,9 +19,9 @@ from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import assert_none, secrets
 from tests.support.pki.certificate_rotation import _write
+from tests.support.pki.tls import YEAR, FastAge
 from tests.support.verification.cbom import validated
 from tests.support.verification.verify_runs import answers, read_newest, verify
-from tests.unit.tls_support import YEAR, FastAge
 
 pytestmark = takes_long
 THEN = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=100)

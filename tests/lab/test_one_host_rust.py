@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from tests.scenarios.variants_support import run_one_host
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.variants import run_one_host
 
 pytestmark = [
     pytest.mark.own_kernel,

@@ -8,12 +8,12 @@ import os
 
 import pytest
 
-from tests.machine import workers
 from tests.support.cluster.lab_cluster import lab_with
 from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks import root_disk_search
+from tests.support.local import workers
 from tests.support.pki.certificate_rotation import AT_ONCE, renew_identities
 from tests.support.verification.verify_runs import answers, verify
 

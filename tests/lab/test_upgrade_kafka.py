@@ -9,13 +9,13 @@ import pytest
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_3_PREVIOUS, KAFKA_4
-from tests.machine.software import jars
-from tests.scenarios.long.release_support import restart_under_load
-from tests.scenarios.scenario_support import ACCESS, Scenario
-from tests.scenarios.zookeeper_support import read_kafka_versions
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.thorough import takes_long
+from tests.support.local.software import jars
 from tests.support.releases import changed_kafka_archive as patched
+from tests.support.scenarios.long.release import restart_under_load
+from tests.support.scenarios.scenario import ACCESS, Scenario
+from tests.support.scenarios.zookeeper import read_kafka_versions
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = takes_long

@@ -12,14 +12,14 @@ import pytest
 from lab import fetch
 from lab.dist.__main__ import KAFKA_4, KAFKA_4_PREVIOUS
 from strongbox.cli.mirror import MIRROR_ACLS
-from tests.scenarios.long.release_support import restart_under_load
-from tests.scenarios.scenario_support import ACCESS, LEDGER, Scenario
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.mirrored_site import Site
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.releases.kafka_4_3 import SUPPORT_4_3
+from tests.support.scenarios.long.release import restart_under_load
+from tests.support.scenarios.scenario import ACCESS, LEDGER, Scenario
 
 pytestmark = takes_long
 HOST = "kafka2"

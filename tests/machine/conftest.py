@@ -14,8 +14,8 @@ from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 from tests.fake.conftest import ready
-from tests.machine.disks import MIB, Disk, MakeDisk, attach, detach
 from tests.support.execution.speed import HANGS_S, JAVA, until
+from tests.support.local.disks import MIB, Disk, MakeDisk, attach, detach
 
 # A test file that imported this fixture would start a fork server of its own.
 __all__ = ["ready"]

@@ -9,9 +9,9 @@ import pytest
 from strongbox.pki import certificate_profiles as profiles
 from strongbox.pki import keystores
 from strongbox.pki.keystores import StoreType
-from tests.machine.access_support import NAME, libs, ours, stored, write_trust
 from tests.support.execution.speed import JAVA, until
-from tests.unit.tls_support import CLUSTER, make_cluster
+from tests.support.local.access import NAME, libs, ours, stored, write_trust
+from tests.support.pki.tls import CLUSTER, make_cluster
 
 __all__ = ["libs", "ours"]
 _PEERS, _CLIENTS = "strongbox.RenewedTls$OfPeers", "strongbox.RenewedTls"

@@ -3,9 +3,9 @@
 import pytest
 
 from lab.dist.__main__ import KAFKA_3
-from tests.machine.apache_suites_support import SUITES
-from tests.machine.apache_tests_support import Difference, Harness, Suite
 from tests.support.execution.thorough import takes_long
+from tests.support.local.apache_suites import SUITES
+from tests.support.local.apache_tests import Difference, Harness, Suite
 
 _UNRESOLVED = Difference(
     "references to files and variables stay unresolved, which fixes CVE-2026-112375",

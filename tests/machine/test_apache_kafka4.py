@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
-from tests.machine.apache_suites_support import SUITES
-from tests.machine.apache_tests_support import Harness, Suite
 from tests.support.execution.thorough import takes_long
+from tests.support.local.apache_suites import SUITES
+from tests.support.local.apache_tests import Harness, Suite
 
 _SUITES = {
     **SUITES,

@@ -17,10 +17,10 @@ from strongbox.engine import bundler
 from strongbox.pki import certificate_profiles, keystores
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.audit.host import siem_forwarder
-from tests.machine import siem
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import until
-from tests.unit.tls_support import CLUSTER, make_cluster, pem
+from tests.support.local import siem
+from tests.support.pki.tls import CLUSTER, make_cluster, pem
 
 HOST = "kafka-1.test"
 

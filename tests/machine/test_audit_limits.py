@@ -29,11 +29,11 @@ from strongbox.protocol.codec import ProtocolError, encode_value
 from strongbox.protocol.connection import open_transport
 from strongbox.roles.audit.host import search
 from strongbox.roles.kafka import supported_releases
-from tests.machine.access_support import Java, _recorder, _records, _say, ours
 from tests.machine.conftest import free_ports
-from tests.machine.software import jars
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import Java, _recorder, _records, _say, ours
+from tests.support.local.software import jars
 
 __all__ = ["ours"]
 pytestmark = takes_long

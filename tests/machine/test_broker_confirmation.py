@@ -7,11 +7,11 @@ from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.host.reconcile import confirm_access
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.services.host.own_broker import BrokerReport, BrokerState, list_registered_brokers
-from tests.machine.access_support import HEAP, NAME
-from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.simulated_calls import local_host
+from tests.support.local.access import HEAP, NAME
+from tests.support.local.local_cluster import LocalCluster
 
 
 @takes_long

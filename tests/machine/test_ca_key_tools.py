@@ -13,7 +13,7 @@ from strongbox.pki.key_services.settings import get_key_service_client
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services import softhsm
-from tests.unit.ca_key_services import Ca, hsm, killed, new_process  # noqa: F401
+from tests.support.key_services.ca_key_services import Ca, hsm, killed, new_process  # noqa: F401
 from tests.unit.conftest import credentials  # noqa: F401
 
 pytestmark = takes_long

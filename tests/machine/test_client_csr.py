@@ -15,11 +15,11 @@ from strongbox.pki.client_csr import load_client_public_key
 from strongbox.pki.client_keys import hash_public_key
 from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, create_bundle
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
-from tests.machine.access_support import NAME, libs, ours
-from tests.machine.revocation_support import server
 from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.execution.thorough import takes_long
-from tests.unit.tls_support import YEAR, with_anchor
+from tests.support.local.access import NAME, libs, ours
+from tests.support.local.revocation import server
+from tests.support.pki.tls import YEAR, with_anchor
 
 __all__ = ["libs", "ours", "server"]
 _PAGE = (Path(__file__).parents[2] / "docs/client-setup.md").read_text()

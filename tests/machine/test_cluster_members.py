@@ -5,11 +5,11 @@ from strongbox.engine.host_calls import host_call
 from strongbox.protocol.any_server_query import ServerConnection, fetch_quorum, query_any_server
 from strongbox.roles.kafka.host.partition_state import BrokerAccess, read_broker_members
 from strongbox.workflows.verify.cluster_members import _compare_brokers, _compare_quorum
-from tests.machine.access_support import HEAP, NAME
-from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.simulated_calls import local_host
+from tests.support.local.access import HEAP, NAME
+from tests.support.local.local_cluster import LocalCluster
 
 
 @takes_long

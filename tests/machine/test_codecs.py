@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from tests.machine.software import jars
 from tests.support.execution.speed import JAVA
+from tests.support.local.software import jars
 
 PROJECT = Path(__file__).parents[2]
 GZIP, SNAPPY, LZ4, ZSTD = 1, 2, 3, 4

@@ -29,11 +29,11 @@ from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
 from strongbox.roles.connectors.plugins import EncryptionConverter
 from strongbox.roles.messages import signing_keys
 from tests.machine.conftest import Broker
-from tests.machine.software import jars
-from tests.machine.workers import NUMBERS, OPERATORS, Worker, working
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.simulated_calls import local_host
+from tests.support.local.software import jars
+from tests.support.local.workers import NUMBERS, OPERATORS, Worker, working
 from tests.support.pki import signing_ca
 
 pytestmark = takes_long

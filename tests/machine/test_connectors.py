@@ -34,11 +34,11 @@ from strongbox.workflows.mirror.progress import (
     _make_connect_rest_offset,
 )
 from tests.machine.conftest import Broker, running
-from tests.machine.workers import HOST, Worker, working
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.tls_support import canary
+from tests.support.local.workers import HOST, Worker, working
+from tests.support.pki.tls import canary
 
 pytestmark = takes_long
 SOURCE = "org.apache.kafka.connect.file.FileStreamSourceConnector"

@@ -12,11 +12,11 @@ from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.workflows.verify import broker_checks, evaluate
 from strongbox.workflows.verify.host.collect_state import exchange_broker_frames, read_or_explain
 from strongbox.workflows.verify.model import CheckOutcome, ExpectedBroker, KeyStore
-from tests.machine.access_support import NAME
-from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
-from tests.unit.roles.evidence.checks_support import declared, host_state, seen
+from tests.support.local.access import NAME
+from tests.support.local.local_cluster import LocalCluster
+from tests.support.verification.checks import declared, host_state, seen
 
 CHECKS = (
     broker_checks.check_logger_levels,

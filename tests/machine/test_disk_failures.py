@@ -11,13 +11,13 @@ from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.services.host.disk_failures import locate_record
-from tests.machine.access_support import HEAP
 from tests.machine.conftest import free_ports
-from tests.machine.disk_failures_support import failing, read_records
-from tests.machine.local_cluster_support import LocalCluster
-from tests.machine.software import compiled, jars
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import HEAP
+from tests.support.local.disk_failures import failing, read_records
+from tests.support.local.local_cluster import LocalCluster
+from tests.support.local.software import compiled, jars
 
 pytestmark = takes_long
 _EIO = "Input/output error"

@@ -20,7 +20,9 @@ from lab.consoles import read_fingerprint
 from strongbox.engine.host.identity_files import ON_ROOT_DISK, generate_identity
 from strongbox.engine.host.root_encryption import is_root_encrypted
 from tests.fake.conftest import ended, inventory
-from tests.machine.identity_support import (
+from tests.support.execution.terminal import converse
+from tests.support.execution.thorough import takes_long
+from tests.support.local.identity import (
     CONFIRM,
     DELIVER,
     REFUSED,
@@ -28,8 +30,6 @@ from tests.machine.identity_support import (
     operator,
     printed_option,
 )
-from tests.support.execution.terminal import converse
-from tests.support.execution.thorough import takes_long
 
 __all__ = ["inventory", "operator"]
 LOCKED = "kafka1: it says that it is locked"

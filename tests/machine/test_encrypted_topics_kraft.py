@@ -6,10 +6,10 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from tests.machine.local_cluster_support import LocalCluster
 from tests.support.clients.produce_requests import CODECS, INVALID_RECORD, make_message
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.local_cluster import LocalCluster
 
 pytestmark = takes_long
 CANARY = f"CANARY-{os.urandom(8).hex()}".encode()

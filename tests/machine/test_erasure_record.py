@@ -9,11 +9,11 @@ import pytest
 
 from strongbox.roles.volumes.keys.plan import Purpose
 from tests.fake.conftest import forked_run
-from tests.machine.disks import etc_of
-from tests.machine.local_keys import opens
-from tests.machine.volumes_key_support import VOLUME
-from tests.machine.volumes_key_support import controller as controller
 from tests.support.execution.thorough import takes_long
+from tests.support.local.disks import etc_of
+from tests.support.local.local_keys import opens
+from tests.support.local.volumes_key import VOLUME
+from tests.support.local.volumes_key import controller as controller
 
 ERASE = "deploys/erase_volumes.py"
 _KILLED = """\

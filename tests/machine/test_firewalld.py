@@ -10,9 +10,9 @@ from lab.state import PROJECT
 from strongbox.roles.common.host import os_restrictions
 from strongbox.roles.common.host.os_restrictions import HostRestrictions, find_firewalled_ports
 from strongbox.roles.common.os_restriction_precheck import explain_restrictions
-from tests.machine.debian_root_support import bootstrapped, serving
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
+from tests.support.local.debian_root import bootstrapped, serving
 
 pytestmark = takes_long
 #: By Debian release, the versions in docs/support-matrix.md.

@@ -11,11 +11,11 @@ from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.kafka import supported_releases
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
-from tests.machine.access_support import libs, ours
 from tests.machine.conftest import running
-from tests.machine.software import compiled, jars
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import libs, ours
+from tests.support.local.software import compiled, jars
 
 __all__ = ["libs", "ours"]
 PROGRAM = Path(__file__).parents[1] / "data/GroupsBehind.java"

@@ -23,13 +23,13 @@ from strongbox.roles.volumes.keys.header_restore import (
 )
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose, Token
-from tests.machine.disks import MIB, etc_of
-from tests.machine.local_keys import PBKDF2, cryptsetup, formatted, opens
-from tests.machine.volumes_key_support import VOLUME
-from tests.machine.volumes_key_support import controller as controller
 from tests.support.disks.luks_headers import read_start, write_start
 from tests.support.execution.thorough import takes_long
-from tests.unit import custody_support
+from tests.support.key_services import custody as custody_support
+from tests.support.local.disks import MIB, etc_of
+from tests.support.local.local_keys import PBKDF2, cryptsetup, formatted, opens
+from tests.support.local.volumes_key import VOLUME
+from tests.support.local.volumes_key import controller as controller
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 PLANTED = b"p" * 64

@@ -10,10 +10,10 @@ import pytest
 
 from strongbox.engine.file_plan import PathKind, PathState
 from tests.fake.conftest import ended, inventory
-from tests.machine.identity_support import CONFIRM, DELIVER, REFUSED, operator, printed_option
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import answer
+from tests.support.local.identity import CONFIRM, DELIVER, REFUSED, operator, printed_option
 
 __all__ = ["inventory", "operator"]
 ROLE = """

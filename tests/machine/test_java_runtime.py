@@ -11,11 +11,11 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.engine.host_calls import host_call
 from strongbox.services.host.java_switch_probe import JavaState, inspect_java
 from strongbox.wiring.prechecks.java_change_precheck import JAVA_MODULES
-from tests.machine.local_cluster_support import LocalCluster
-from tests.machine.software import jars
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
+from tests.support.local.local_cluster import LocalCluster
+from tests.support.local.software import jars
 
 FULL = Path(shutil.which("java") or "java").resolve()
 

@@ -14,12 +14,12 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.pki import certificate_profiles
 from strongbox.pki.keystores import parse_pem_certificates
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from tests.machine.access_support import HEAP, NAME, libs, ours, stored
-from tests.machine.local_cluster_support import LocalCluster
-from tests.machine.software import hybrid_java
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.execution.thorough import THOROUGH, takes_long
-from tests.unit.tls_support import CLUSTER, make_cluster
+from tests.support.local.access import HEAP, NAME, libs, ours, stored
+from tests.support.local.local_cluster import LocalCluster
+from tests.support.local.software import hybrid_java
+from tests.support.pki.tls import CLUSTER, make_cluster
 
 __all__ = ["libs", "ours"]
 _MESSAGES = [random.Random(number).randbytes(1 << 19) for number in range(8)]

@@ -16,15 +16,15 @@ from lab.dist.__main__ import KAFKA_4
 from strongbox.pki import certificate_profiles
 from strongbox.roles.connect.files import render_worker_files
 from strongbox.services.host import hybrid_support_probe
-from tests.machine.access_support import HEAP, NAME, Java, libs, ours, stored
-from tests.machine.local_cluster_support import APPLICATION, LocalCluster
-from tests.machine.software import hybrid_java, jars
-from tests.machine.workers import NUMBERS, working
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
-from tests.unit.host_files import properties, written
-from tests.unit.roles.connect.files_support import host
-from tests.unit.tls_support import CLUSTER, make_cluster
+from tests.support.hosts.host_files import properties, written
+from tests.support.local.access import HEAP, NAME, Java, libs, ours, stored
+from tests.support.local.local_cluster import APPLICATION, LocalCluster
+from tests.support.local.software import hybrid_java, jars
+from tests.support.local.workers import NUMBERS, working
+from tests.support.pki.tls import CLUSTER, make_cluster
+from tests.support.roles.connect.files import host
 
 __all__ = ["libs", "ours"]
 _SINGLE = (

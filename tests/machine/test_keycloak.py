@@ -9,17 +9,17 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.clients.standalone.oauth import decode_jwt_claims
-from tests.machine.access_support import Ours, ours
-from tests.machine.keycloak import Keycloak
-from tests.machine.software import jars
-from tests.machine.tokens_support import (
+from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
+from tests.support.local.access import Ours, ours
+from tests.support.local.keycloak import Keycloak
+from tests.support.local.software import jars
+from tests.support.local.tokens import (
     Running,
     assert_application_bundle_authenticates,
     assert_clients_authenticate_after_login,
     started,
 )
-from tests.support.execution.speed import until
-from tests.support.execution.thorough import takes_long
 
 __all__ = ["ours"]
 pytestmark = takes_long

@@ -16,11 +16,11 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.roles.common.background_tasks import evaluate_tasks
 from strongbox.roles.common.host import background_tasks
 from strongbox.roles.common.host.background_tasks import HostTasks
-from tests.machine.access_support import HEAP
-from tests.machine.disk_failures_support import read_records
-from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import HEAP
+from tests.support.local.disk_failures import read_records
+from tests.support.local.local_cluster import LocalCluster
 
 _RATE = 10
 _BUSY = [f"busy-{number}" for number in range(20)]

@@ -13,11 +13,11 @@ from strongbox_messages import Decryptor, Encryptor, load_properties
 
 from lab.state import PROJECT
 from strongbox.roles.kafka.scram_user_settings import FIPS_PASSWORD_LENGTH
-from tests.machine.frameworks_support import LIBRARY, run_for_output
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import fips_java
 from tests.support.key_services import vault
+from tests.support.local.frameworks import LIBRARY, run_for_output
 
 pytestmark = takes_long
 PROGRAMS = PROJECT / "tests/data/fips"

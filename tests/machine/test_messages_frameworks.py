@@ -15,10 +15,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from strongbox_messages import Decryptor, Encryptor, load_properties
 
 from tests.machine.conftest import running
-from tests.machine.frameworks_support import CANARY, LIBRARY, class_path, run_for_output
 from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services import vault
+from tests.support.local.frameworks import CANARY, LIBRARY, class_path, run_for_output
 
 __all__ = ["class_path"]
 pytestmark = takes_long

@@ -17,12 +17,12 @@ from strongbox_messages import Encryptor, load_properties
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.wiring.message_encryption_config import build_java_properties
 from tests.machine.conftest import Broker, running
-from tests.machine.frameworks_support import AGE_JARS, CANARY, LIBRARY, class_path, run_for_output
-from tests.machine.software import jars
 from tests.support.cluster.lab_cluster import Running
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services import vault
+from tests.support.local.frameworks import AGE_JARS, CANARY, LIBRARY, class_path, run_for_output
+from tests.support.local.software import jars
 
 __all__ = ["class_path"]
 

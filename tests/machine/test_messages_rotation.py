@@ -44,9 +44,9 @@ from strongbox.workflows.messages import disable_key, key_usage
 from tests.machine.conftest import Broker
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.key_services.custody import bao
 from tests.support.key_services.vault import ROOT, OpenBao
-from tests.unit.custody_support import bao
-from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS, Applications, site
+from tests.support.roles.messages.bundles import INVENTORY, ORDERS, Applications, site
 
 __all__ = ["bao", "site"]
 

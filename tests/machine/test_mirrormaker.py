@@ -12,11 +12,11 @@ from confluent_kafka.admin import NewTopic
 from lab.dist.__main__ import KAFKA_4, MIRRORMAKER_4
 from strongbox.workflows.mirror.progress import PartitionRange, _encode_offset_sync
 from tests.machine.conftest import running
-from tests.machine.software import jars
+from tests.support.cli.client import site as site
+from tests.support.cli.mirror import mirrored as mirrored
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
-from tests.unit.cli.client_support import site as site
-from tests.unit.cli.mirror_support import mirrored as mirrored
+from tests.support.local.software import jars
 
 pytestmark = takes_long
 DATA = Path(__file__).parents[1] / "data"

@@ -6,14 +6,14 @@ import subprocess
 import pytest
 
 from strongbox.engine.bundler import bundle_program
+from tests.support.engine.bundler import PACKAGE, SENT
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import oldest_programs
+from tests.support.key_services.custody import bao
 from tests.support.key_services.kmip import Platform
-from tests.unit.custody_support import bao
-from tests.unit.engine.bundler_support import PACKAGE, SENT
-from tests.unit.roles.volumes import key_service_support as boot
-from tests.unit.roles.volumes.key_service_support import aws, formatted, host
+from tests.support.roles.volumes import key_service as boot
+from tests.support.roles.volumes.key_service import aws, formatted, host
 
 __all__ = ["aws", "bao", "formatted", "host"]
 pytestmark = takes_long

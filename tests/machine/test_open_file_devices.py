@@ -8,7 +8,7 @@ import pytest
 
 from strongbox.workflows.verify.file_checks import check_folders_encrypted
 from strongbox.workflows.verify.host.collect_state import inspect_process
-from tests.unit.roles.evidence.checks_support import declared, host_state, seen
+from tests.support.verification.checks import declared, host_state, seen
 
 _OWN_MOUNTS = ("unshare", "--map-root-user", "--mount")
 _OTHER = "mount -t tmpfs other"

@@ -12,9 +12,9 @@ from strongbox.roles.redaction.host.class_digests import probe_class_digests
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.services.replaced_classes import APACHE_CLASSES_OPTION, REPLACED_NAMES
-from tests.machine.software import jars
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import takes_long
+from tests.support.local.software import jars
 from tests.support.releases.changed_kafka_archive import compile_compression, copy_jars
 
 

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from strongbox_messages import DecryptionError
 from strongbox_messages._session_header import TEXTS, SessionHeader, parse, split
 
-from tests.machine.access_support import RELEASES, compile_ours
-from tests.machine.software import jars
 from tests.support.clients.produce_requests import CODECS, make_header, make_message
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import examples
+from tests.support.local.access import RELEASES, compile_ours
+from tests.support.local.software import jars
 
 PROJECT = Path(__file__).parents[2]
 TOPIC = "orders"

@@ -21,7 +21,7 @@ from strongbox.pki.ca_directory import CaDirectory
 from strongbox.pki.cluster_cas import CaKeyring
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.volumes import token
-from tests.machine.released_data_support import released as released
+from tests.support.local.released_data import released as released
 
 VOLUME = KeyContext("lab", "zk1.lab.test", "main", "volume")
 

@@ -26,11 +26,11 @@ from strongbox.services.broker_defaults import load_broker_defaults
 from strongbox.services.kafka_config_validation import find_config_problem, load_config_definitions
 from strongbox.services.release_lines import LINES
 from strongbox.system.archive_spec import resolve_archive
-from tests.machine.software import compiled, jars
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import takes_long
+from tests.support.local.software import compiled, jars
 from tests.support.releases.kafka_4_3 import KAFKA_4_3
-from tests.unit.roles.messages.evidence_support import newest
+from tests.support.roles.messages.evidence import newest
 
 PROGRAM = Path(__file__).parents[1] / "data/KafkaSettings.java"
 REFUSED = {"broker": _CONFIG_REFUSED, "topic": REFUSED_OF_TOPICS, "worker": REFUSED_OF_WORKERS}

@@ -11,8 +11,8 @@ from lab.dist.__main__ import KAFKA_3
 from strongbox.services import restored_metadata
 from strongbox.services.host import metadata_logs
 from strongbox.services.host.metadata_logs import MetadataCopy
-from tests.machine import software
 from tests.support.execution.speed import HANGS_S, until
+from tests.support.local import software
 
 IDS = (1, 2, 3)
 _CONFIG = """\

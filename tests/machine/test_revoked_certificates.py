@@ -21,14 +21,14 @@ from strongbox.roles.tls.host.revocation_file import (
     extend_host_revocations,
 )
 from strongbox.services.host.hybrid_support_probe import python_offers_hybrid_kex
-from tests.machine.access_support import NAME, Java, libs, ours, stored
-from tests.machine.revocation_support import Broker, server
-from tests.machine.software import hybrid_java
 from tests.support.clients.tls_connections import ALL, TlsClient
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import NAME, Java, libs, ours, stored
+from tests.support.local.revocation import Broker, server
+from tests.support.local.software import hybrid_java
 from tests.support.pki.crls import CrlIssuer, make_entry
-from tests.unit.tls_support import CLUSTER, YEAR
+from tests.support.pki.tls import CLUSTER, YEAR
 
 __all__ = ["libs", "ours", "server"]
 _DAY = datetime.timedelta(days=1)

@@ -29,17 +29,17 @@ from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.wiring.access import desired_access_state
 from tests.fake.conftest import ended, forked_run
-from tests.machine.access_support import NAME
 from tests.machine.conftest import free_ports
-from tests.machine.frameworks_support import CANARY, class_path, run_for_output
-from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution import conda_forge
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.ca_directory import WORDS, directory_of
-from tests.unit.roles.access.settings_support import cluster
-from tests.unit.tls_support import CLUSTER, FastAge, canary
+from tests.support.local.access import NAME
+from tests.support.local.frameworks import CANARY, class_path, run_for_output
+from tests.support.local.local_cluster import LocalCluster
+from tests.support.pki.ca_directory import WORDS, directory_of
+from tests.support.pki.tls import CLUSTER, FastAge, canary
+from tests.support.roles.access.settings import cluster
 
 __all__ = ["class_path"]
 pytestmark = [

@@ -19,7 +19,7 @@ from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.volumes.boot import files, open_at_boot, operations
 from strongbox.roles.volumes.settings import VolumesSettings
-from tests.machine.tpm_support import wait_for_tpm
+from tests.support.local.tpm import wait_for_tpm
 
 SECRET = b"what custody knows the host by"
 CONTROL = ".ctrl"  # the suffix of the control socket that systemd's TPM library expects

@@ -11,10 +11,10 @@ from strongbox.engine.host_calls import host_call
 from strongbox.services.host.config_check import find_config_error
 from strongbox.services.start_trial import build_start_trial
 from strongbox.wiring import get_host_context
-from tests.machine.software import compiled, jars
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.wiring.clusters_support import declare_cluster
+from tests.support.local.software import compiled, jars
+from tests.support.wiring.clusters import declare_cluster
 
 PREFIXES = {"zookeepers": "zookeeper", "controllers": "controller", "brokers": "kafka"}
 TUNED = "-server -Xms2g -Xmx2G -XX:G1HeapRegionSize=32M -XX:+AlwaysPreTouch -Xmn1g -Dx='a b%'"

@@ -26,15 +26,15 @@ from strongbox.roles.access.plan import DesiredAccess, Topic
 from strongbox.roles.access.stored_revocations import encode_revocations, split_crl
 from strongbox.roles.tls.host import revocation_file
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from tests.machine.access_support import NAME, Java, compile_ours, stored, write_trust
 from tests.machine.conftest import free_ports
-from tests.machine.revocation_support import Broker
-from tests.machine.software import jars
 from tests.support.clients.tls_connections import ALL, HeldConnection, TlsClient
 from tests.support.execution.speed import HANGS_S, WAIT_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import NAME, Java, compile_ours, stored, write_trust
+from tests.support.local.revocation import Broker
+from tests.support.local.software import jars
 from tests.support.pki.crls import CrlIssuer
-from tests.unit.tls_support import CLUSTER, make_cluster
+from tests.support.pki.tls import CLUSTER, make_cluster
 
 _DAY = datetime.timedelta(days=1)
 _MODES = {

@@ -10,9 +10,9 @@ from lab import rust_tools
 from strongbox.roles.audit.host.journal_recorder import _is_audited, batch_journal_events
 from strongbox.roles.audit.host.journal_to_events import compile_redaction_rule, trim_entry_fields
 from strongbox.roles.redaction.rules import load_redaction_rules
-from tests.machine.debian_root_support import bootstrapped, serving
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
+from tests.support.local.debian_root import bootstrapped, serving
 
 pytestmark = [
     takes_long,

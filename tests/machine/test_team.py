@@ -24,13 +24,13 @@ from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.token import Purpose
 from strongbox.workflows import new
 from tests.fake.conftest import ended, forked_run
-from tests.machine.disks import etc_of
-from tests.machine.local_keys import formatted, local, opens
-from tests.machine.volumes_key_support import _SUDO
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import answer
-from tests.unit.ca_directory import NOW, PASSPHRASE, WORDS
-from tests.unit.tls_support import FastAge
+from tests.support.local.disks import etc_of
+from tests.support.local.local_keys import formatted, local, opens
+from tests.support.local.volumes_key import _SUDO
+from tests.support.pki.ca_directory import NOW, PASSPHRASE, WORDS
+from tests.support.pki.tls import FastAge
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 PULL = "this folder is out of date: run `git pull`"

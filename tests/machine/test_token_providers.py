@@ -6,10 +6,10 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 from lab.load import read_properties
-from tests.machine.access_support import ours, run_check
-from tests.machine.tokens_support import libs, list_topics_with_java, started
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.access import ours, run_check
+from tests.support.local.tokens import libs, list_topics_with_java, started
 from tests.support.oidc.identity_provider import Provider
 from tests.support.oidc.provider_shapes import ADDRESS, CLIENT, SHAPES
 

@@ -26,16 +26,16 @@ from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import Transport
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
-from tests.machine.access_support import NAME, Ours, ours
-from tests.machine.tokens_support import (
+from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
+from tests.support.local.access import NAME, Ours, ours
+from tests.support.local.tokens import (
     Running,
     assert_application_bundle_authenticates,
     assert_clients_authenticate_after_login,
     started,
 )
-from tests.machine.tokens_support import libs as libs
-from tests.support.execution.speed import HANGS_S, until
-from tests.support.execution.thorough import takes_long
+from tests.support.local.tokens import libs as libs
 from tests.support.oidc.identity_provider import Provider
 
 __all__ = ["ours"]

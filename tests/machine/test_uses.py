@@ -17,11 +17,11 @@ from strongbox.roles.access.host.usage_log import UsageRecord, parse_usage_log
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.settings import PrincipalAcls
-from tests.machine.access_support import Java, Ours, _recorder, _say, ours
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
+from tests.support.local.access import Java, Ours, _recorder, _say, ours
 
 __all__ = ["ours"]
 _SECONDS = int(os.environ.get("STRONGBOX_CLIENTS_S", "0"))

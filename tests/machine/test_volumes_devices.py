@@ -39,8 +39,9 @@ from strongbox.roles.volumes.plan import (
     plan_volume,
 )
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
-from tests.machine.disks import MIB, Disk, MakeDisk, etc_of
-from tests.machine.volumes_devices_support import (
+from tests.support.execution.thorough import THOROUGH
+from tests.support.local.disks import MIB, Disk, MakeDisk, etc_of
+from tests.support.local.volumes_devices import (
     CONTENT,
     HOST,
     KEY,
@@ -60,7 +61,6 @@ from tests.machine.volumes_devices_support import (
     tool,
     why,
 )
-from tests.support.execution.thorough import THOROUGH
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 

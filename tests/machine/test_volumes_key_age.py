@@ -21,21 +21,21 @@ from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose
 from strongbox.workflows.verify.model import CheckOutcome
 from tests.fake.conftest import ended, forked_run
-from tests.machine.disks import etc_of
-from tests.machine.local_keys import cryptsetup, metadata, opens
-from tests.machine.released_data_support import FORMAT_5
-from tests.machine.volumes_key_support import VOLUME
-from tests.machine.volumes_key_support import controller as controller
 from tests.support.execution.thorough import takes_long
+from tests.support.key_services.custody import bao as bao
+from tests.support.key_services.custody import kmip_settings
 from tests.support.key_services.vault import ROOT
+from tests.support.local.disks import etc_of
+from tests.support.local.local_keys import cryptsetup, metadata, opens
+from tests.support.local.released_data import FORMAT_5
+from tests.support.local.volumes_key import VOLUME
+from tests.support.local.volumes_key import controller as controller
 from tests.support.verification.cbom import validated
-from tests.unit.compliance.crypto_assets_support import AES_128, AES_256, server
-from tests.unit.compliance.key_age_support import THEN, judged, rotation
+from tests.support.verification.crypto_assets import AES_128, AES_256, server
+from tests.support.verification.key_age import THEN, judged, rotation
+from tests.support.verification.port_scan import identities as identities
+from tests.support.verification.port_scan import listener
 from tests.unit.conftest import platform as platform
-from tests.unit.custody_support import bao as bao
-from tests.unit.custody_support import kmip_settings
-from tests.unit.roles.evidence.port_scan_support import identities as identities
-from tests.unit.roles.evidence.port_scan_support import listener
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 DUE = ("deploys/rotate_volume_keys.py", "--data", "volumes_rotate=due")

@@ -17,10 +17,10 @@ from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills
 from strongbox.roles.volumes.keys.rotation_requests import list_unrotated_keys
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
-from tests.machine.local_keys import local, opens
-from tests.machine.volumes_key_support import VOLUME, Controller
-from tests.machine.volumes_key_support import controller as controller
 from tests.support.execution.thorough import takes_long
+from tests.support.local.local_keys import local, opens
+from tests.support.local.volumes_key import VOLUME, Controller
+from tests.support.local.volumes_key import controller as controller
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 

@@ -27,9 +27,16 @@ from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
 from strongbox.roles.volumes.keys.step_executor import LuksVolume, fetch_luks_header
 from strongbox.roles.volumes.scripts import REENCRYPTION_LIMIT_S, Runner, ScriptError
-from tests.machine.disks import MIB, MakeDisk, attach, detach, error_of
-from tests.machine.local_keys import LocalVolume, cryptsetup, formatted, local, metadata, opens
 from tests.support.execution.thorough import takes_long
+from tests.support.local.disks import MIB, MakeDisk, attach, detach, error_of
+from tests.support.local.local_keys import (
+    LocalVolume,
+    cryptsetup,
+    formatted,
+    local,
+    metadata,
+    opens,
+)
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 BOTH = frozenset(Purpose)

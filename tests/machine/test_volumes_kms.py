@@ -8,9 +8,9 @@ import pytest
 
 from strongbox.roles.volumes.token import parse_luks_token
 from tests.fake.conftest import ended, forked_run
-from tests.machine.local_keys import metadata, opens
-from tests.machine.volumes_key_support import controller
 from tests.support.aws.fake_kms import KEY, FakeAws
+from tests.support.local.local_keys import metadata, opens
+from tests.support.local.volumes_key import controller
 
 __all__ = ["controller"]
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")

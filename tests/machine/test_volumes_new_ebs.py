@@ -20,8 +20,9 @@ from strongbox.roles.volumes.plan import (
     plan_volume,
 )
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
-from tests.machine.disks import MIB, etc_of
-from tests.machine.volumes_devices_support import (
+from tests.support.execution.thorough import takes_long
+from tests.support.local.disks import MIB, etc_of
+from tests.support.local.volumes_devices import (
     CONTENT,
     OURS,
     SIZE,
@@ -34,7 +35,6 @@ from tests.machine.volumes_devices_support import (
     tool,
     why,
 )
-from tests.support.execution.thorough import takes_long
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 EBS = "vol-0123456789abcdef0"

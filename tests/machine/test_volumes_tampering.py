@@ -37,8 +37,12 @@ from strongbox.roles.volumes.luks2_header import AREA, HEADER
 from strongbox.roles.volumes.operations import plan_or_refuse_volumes
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Purpose, Token
-from tests.machine.disks import MIB, attach, detach, error_of, etc_of
-from tests.machine.local_keys import (
+from tests.support.aws.fake_kms import KEY, FakeAws
+from tests.support.disks.luks_headers import edit_header, null_cipher, read_start, write_start
+from tests.support.execution.thorough import takes_long
+from tests.support.key_services import custody as custody_support
+from tests.support.local.disks import MIB, attach, detach, error_of, etc_of
+from tests.support.local.local_keys import (
     PBKDF2,
     LocalVolume,
     cryptsetup,
@@ -48,12 +52,8 @@ from tests.machine.local_keys import (
     opens,
     write_filesystem_start,
 )
-from tests.machine.released_data_support import FORMAT_5, RELEASED, released
-from tests.support.aws.fake_kms import KEY, FakeAws
-from tests.support.disks.luks_headers import edit_header, null_cipher, read_start, write_start
-from tests.support.execution.thorough import takes_long
-from tests.unit import custody_support
-from tests.unit.compliance.key_age_support import judged
+from tests.support.local.released_data import FORMAT_5, RELEASED, released
+from tests.support.verification.key_age import judged
 
 __all__ = ["released"]
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")

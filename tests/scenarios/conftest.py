@@ -15,12 +15,12 @@ import pytest
 
 from lab.state import Lab
 from tests.fake.conftest import ready
-from tests.scenarios.scenario_support import Scenario
-from tests.scenarios.variants_support import VARIANTS, VariedScenario
 from tests.support.cluster import server_logs
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.thorough import THOROUGH, takes_long
 from tests.support.manual.folder_files import assert_all_listed
+from tests.support.scenarios.scenario import Scenario
+from tests.support.scenarios.variants import VARIANTS, VariedScenario
 
 __all__ = ["ready"]
 _STEPS = pytest.StashKey[list[dict]]()

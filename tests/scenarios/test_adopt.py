@@ -16,8 +16,11 @@ import pytest
 from lab import network
 from lab.load import read_properties
 from lab.state import GATEWAY
-from tests.scenarios import mirror_support as mirror
-from tests.scenarios.adopt_support import (
+from tests.support.cluster.foreign_clusters import KINDS, Foreign
+from tests.support.cluster.lab_cluster import INVENTORY
+from tests.support.execution.speed import until
+from tests.support.scenarios import mirror
+from tests.support.scenarios.adopt import (
     append,
     as_admin,
     assert_group_resumes,
@@ -32,10 +35,7 @@ from tests.scenarios.adopt_support import (
     unregistered_controllers,
     voters,
 )
-from tests.scenarios.scenario_support import LEDGER
-from tests.support.cluster.foreign_clusters import KINDS, Foreign
-from tests.support.cluster.lab_cluster import INVENTORY
-from tests.support.execution.speed import until
+from tests.support.scenarios.scenario import LEDGER
 
 _OLD, _BROKER, _CONTROLLER = 1, 101, 1001
 _HOST = "kafka1.lab.test"

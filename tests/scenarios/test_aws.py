@@ -7,7 +7,8 @@ is one replica, so the ledger's records can come only from the restored volumes.
 
 import pytest
 
-from tests.scenarios.aws_support import (
+from tests.support.aws.simulated.ec2 import tags_of
+from tests.support.scenarios.aws import (
     ALIAS,
     HOST,
     MOUNTS,
@@ -23,8 +24,7 @@ from tests.scenarios.aws_support import (
     tag_volume,
     volumes_under,
 )
-from tests.scenarios.scenario_support import LEDGER
-from tests.support.aws.simulated.ec2 import tags_of
+from tests.support.scenarios.scenario import LEDGER
 from tests.support.verification.verify_runs import answers
 
 __all__ = ["aws", "instances"]

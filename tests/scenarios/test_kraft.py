@@ -15,13 +15,6 @@ from lab import encrypted_message
 from lab.state import READER, WRITER
 from strongbox.pki import revoked_certificates
 from strongbox.roles.tls.host import revocation_file
-from tests.machine.workers import NUMBERS
-from tests.scenarios import company_root_support as company
-from tests.scenarios import kraft_support as support
-from tests.scenarios import revocation_support as revocation
-from tests.scenarios.status_causes_support import revoke_without_a_host
-from tests.scenarios.status_faults_support import repair
-from tests.scenarios.steady_producers import steady_producers
 from tests.support.clients.tls_connections import ALL
 from tests.support.clients.undeclared_acls import remove_prepared_acls
 from tests.support.cluster.run_results import failure_output, nothing_lost
@@ -29,7 +22,14 @@ from tests.support.cluster.server_restarts import restarted_since
 from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.local.workers import NUMBERS
 from tests.support.monitoring.siem_host import received
+from tests.support.scenarios import company_root as company
+from tests.support.scenarios import kraft as support
+from tests.support.scenarios import revocation
+from tests.support.scenarios.status_causes import revoke_without_a_host
+from tests.support.scenarios.status_faults import repair
+from tests.support.scenarios.steady_producers import steady_producers
 from tests.support.verification import cbom
 from tests.support.verification.verify_runs import answers, read_newest, verify
 

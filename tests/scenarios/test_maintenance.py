@@ -11,18 +11,17 @@ import pytest
 from lab.state import USER
 from strongbox.pki.certificate_profiles import find_matching_sans
 from tests.fake.conftest import ended
-from tests.scenarios import decommission_support as decommission
-from tests.scenarios import team_support as team
-from tests.scenarios.kmip_support import declare_kmip, kmip, remove_kmip_settings
-from tests.scenarios.kraft_support import wait_until_healthy
-from tests.scenarios.timer_support import UNIT, operator_machine, renews_certificate
-from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
 from tests.support.cluster.git_clones import commit_all
 from tests.support.disks import at_rest
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
 from tests.support.hosts.patching import BOOT, INSTALLED
 from tests.support.key_services import softhsm, vault
+from tests.support.scenarios import decommission, team
+from tests.support.scenarios.kmip import declare_kmip, kmip, remove_kmip_settings
+from tests.support.scenarios.kraft import wait_until_healthy
+from tests.support.scenarios.timer import UNIT, operator_machine, renews_certificate
+from tests.support.scenarios.vault import declare_boot_unlock, in_lab, openbao
 from tests.support.verification.deviations import UPDATE, on_own_kernels
 from tests.support.verification.verify_runs import answers, check, read_newest
 

@@ -16,13 +16,13 @@ from lab.state import READER, WRITER
 from lab.summary import summarize
 from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.roles.redaction.settings import RedactionSettings
-from tests.scenarios.scenario_support import ACCESS, applied_deploy
 from tests.support.clients.undeclared_acls import remove_prepared_acls
 from tests.support.cluster.run_results import changed, nothing_lost
 from tests.support.disks import at_rest
 from tests.support.execution.thorough import takes_long
 from tests.support.manual import bundle_delivery
 from tests.support.manual.tutorial import PAGE, open_shell, parse
+from tests.support.scenarios.scenario import ACCESS, applied_deploy
 from tests.support.verification.verify_runs import answers, read_newest, verify
 
 HOST = "kafka1"

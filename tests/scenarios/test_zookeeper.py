@@ -8,10 +8,17 @@ import secrets
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.pki.cluster_cas import load_cluster_cas
-from tests.scenarios import company_root_support as company
-from tests.scenarios import revocation_support as revocation
-from tests.scenarios.scenario_support import ACCESS, LEDGER
-from tests.scenarios.zookeeper_support import (
+from tests.support.clients.tls_connections import ALL
+from tests.support.cluster.kraft_quorum import followers
+from tests.support.cluster.lab_cluster import INVENTORY
+from tests.support.cluster.server_restarts import restarted_since
+from tests.support.cluster.topologies import ZOOKEEPER, hosts_of
+from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import company_root as company
+from tests.support.scenarios import revocation
+from tests.support.scenarios.scenario import ACCESS, LEDGER
+from tests.support.scenarios.zookeeper import (
     list_clients_of_port,
     observe_clients,
     read_heap,
@@ -22,13 +29,6 @@ from tests.scenarios.zookeeper_support import (
     up_with_release,
     upgrade_folder,
 )
-from tests.support.clients.tls_connections import ALL
-from tests.support.cluster.kraft_quorum import followers
-from tests.support.cluster.lab_cluster import INVENTORY
-from tests.support.cluster.server_restarts import restarted_since
-from tests.support.cluster.topologies import ZOOKEEPER, hosts_of
-from tests.support.execution.speed import until
-from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import answers
 
 # The last one that cannot revoke a certificate, which the upgrade must make possible.

@@ -11,8 +11,8 @@ import pytest
 from lab.load import read_properties
 from strongbox.pki.keystores import StoreType
 from strongbox.roles.kafka.layout import BrokerLayout
-from tests.machine.access_support import RELEASES, Java, Ours, compile_ours
-from tests.machine.brokers.cluster_support import (
+from tests.support.local.access import RELEASES, Java, Ours, compile_ours
+from tests.support.local.brokers.cluster import (
     COMPANY,
     LIST,
     Running,
@@ -22,8 +22,8 @@ from tests.machine.brokers.cluster_support import (
     start_with_controller,
     start_with_zookeeper,
 )
-from tests.machine.software import jars
-from tests.unit.tls_support import make_cluster
+from tests.support.local.software import jars
+from tests.support.pki.tls import make_cluster
 
 
 @pytest.fixture(scope="package", params=RELEASES, ids=lambda release: release.version)

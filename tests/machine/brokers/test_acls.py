@@ -45,13 +45,13 @@ from strongbox.roles.access.host.reconcile import compare_access, list_access
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.kafka.shell_commands import build_broker_connection
-from tests.machine.access_support import NAME, stored
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import access, count_api_events, declared_access
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.tls_support import CLUSTER
+from tests.support.local.access import NAME, stored
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import access, count_api_events, declared_access
+from tests.support.pki.tls import CLUSTER
 
 
 def known_everywhere(broker: Running, wanted: DesiredAccess) -> bool:

@@ -41,9 +41,11 @@ from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import verify_export_chains
 from strongbox.roles.kafka.layout import CLI, BrokerHost
-from tests.machine.access_support import NAME, Ours, _recorder, _records, _say
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import (
+from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
+from tests.support.local.access import NAME, Ours, _recorder, _records, _say
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import (
     count_api_events,
     gets_in,
     let_in,
@@ -51,11 +53,9 @@ from tests.machine.brokers.probes_support import (
     signed,
     untrusted_keystore,
 )
-from tests.support.execution.speed import HANGS_S, until
-from tests.support.execution.thorough import takes_long
+from tests.support.pki.tls import canary
+from tests.support.roles.kafka.files import file as written
 from tests.support.verification.audit_chains import verify_folder_hash_chains
-from tests.unit.roles.kafka.files_support import file as written
-from tests.unit.tls_support import canary
 
 
 @takes_long

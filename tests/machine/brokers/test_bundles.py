@@ -11,12 +11,12 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from lab.load import prepare, read_properties
-from tests.machine.access_support import run_check
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import gets_in, run
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
-from tests.unit.tls_support import canary
+from tests.support.local.access import run_check
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import gets_in, run
+from tests.support.pki.tls import canary
 
 TOPIC = "shared"
 

@@ -15,17 +15,17 @@ from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.keystores import StoreType, build_store_paths, encode_pem_keystore
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
-from tests.machine.access_support import NAME, write_key, write_trust
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import (
+from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
+from tests.support.local.access import NAME, write_key, write_trust
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import (
     access,
     declared_access,
     let_in,
     wait_for_loaded_stores,
 )
-from tests.support.execution.speed import HANGS_S, until
-from tests.support.execution.thorough import takes_long
-from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+from tests.support.pki.tls import CLUSTER, YEAR, make_cluster
 
 
 class HalfOpen:

@@ -14,9 +14,9 @@ from strongbox.roles.kafka.shell_commands import make_in_sync_call, make_partiti
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.host import quorum_admin, zookeeper_migration_state
 from strongbox.services.host.readiness import StartWait
-from tests.machine.brokers.cluster_support import Running
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.hosts.call_replies import call_locally
+from tests.support.local.brokers.cluster import Running
 
 
 def test_a_running_broker_is_in_sync_and_reports_its_cluster(broker: Running) -> None:

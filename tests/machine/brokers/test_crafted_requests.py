@@ -11,11 +11,11 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from lab.load import read_properties
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
-from tests.machine.access_support import Ours
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import run
 from tests.support.clients.file_disclosure import CONTENT, REQUESTS, refusals
 from tests.support.execution.speed import HANGS_S, JAVA
+from tests.support.local.access import Ours
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import run
 
 
 @pytest.mark.parametrize("request_", REQUESTS)

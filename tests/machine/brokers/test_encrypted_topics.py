@@ -27,8 +27,6 @@ from strongbox.protocol.any_server_query import query_any_server
 from strongbox.protocol.codec import ProtocolError
 from strongbox.roles.kafka.shell_commands import build_broker_connection
 from strongbox.wiring.access import desired_access_state
-from tests.machine.brokers.cluster_support import MEASURED
-from tests.machine.brokers.probes_support import access, count_api_events, read_audit_lines
 from tests.support.clients.produce_requests import (
     CODECS,
     INVALID_RECORD,
@@ -39,7 +37,9 @@ from tests.support.clients.produce_requests import (
     send_batches,
 )
 from tests.support.execution.speed import HANGS_S, JAVA, until
-from tests.unit.roles.access.settings_support import cluster
+from tests.support.local.brokers.cluster import MEASURED
+from tests.support.local.brokers.probes import access, count_api_events, read_audit_lines
+from tests.support.roles.access.settings import cluster
 
 CANARY = f"CANARY-{os.urandom(8).hex()}".encode()
 KEY = {"keys": ["vault:transit/cards"], "writers": ["till"], "readers": []}

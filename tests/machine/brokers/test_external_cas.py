@@ -28,8 +28,10 @@ from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.kafka import principal_mapping
-from tests.machine.access_support import NAME, Ours, stored
-from tests.machine.brokers.cluster_support import (
+from tests.support.execution.speed import HANGS_S, JAVA
+from tests.support.execution.thorough import examples, takes_long
+from tests.support.local.access import NAME, Ours, stored
+from tests.support.local.brokers.cluster import (
     BILLING,
     COMPANY,
     LIST,
@@ -38,12 +40,10 @@ from tests.machine.brokers.cluster_support import (
     Running,
     listed,
 )
-from tests.machine.brokers.probes_support import access, declared_access, let_in, signed
-from tests.support.execution.speed import HANGS_S, JAVA
-from tests.support.execution.thorough import examples, takes_long
+from tests.support.local.brokers.probes import access, declared_access, let_in, signed
 from tests.support.pki import signing_ca
 from tests.support.pki.signing_ca import DAY, Signer
-from tests.unit.tls_support import CLUSTER, YEAR, with_anchor
+from tests.support.pki.tls import CLUSTER, YEAR, with_anchor
 
 
 def test_listed_principal_produces_with_a_certificate_from_an_external_ca(

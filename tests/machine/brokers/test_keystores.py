@@ -22,12 +22,12 @@ from strongbox.pki.keystores import (
     parse_pem_certificates,
 )
 from strongbox.workflows.verify.host import collect_state
-from tests.machine.access_support import NAME, Java, Ours, stored
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import untrusted_keystore, wait_for_loaded_stores
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
-from tests.unit.tls_support import CLUSTER, YEAR, canary, make_cluster
+from tests.support.local.access import NAME, Java, Ours, stored
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import untrusted_keystore, wait_for_loaded_stores
+from tests.support.pki.tls import CLUSTER, YEAR, canary, make_cluster
 
 
 @pytest.mark.parametrize("name", ["PARTNERS", "STRICT"])

@@ -20,10 +20,10 @@ from strongbox.roles.messages.host.plaintext_search import survey_topics
 from strongbox.wiring.access import desired_access_state
 from strongbox.workflows.verify.evaluate import evaluate_check
 from strongbox.workflows.verify.model import CheckOutcome
-from tests.machine.brokers.probes_support import access
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.roles.access.settings_support import cluster
+from tests.support.local.brokers.probes import access
+from tests.support.roles.access.settings import cluster
 
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")

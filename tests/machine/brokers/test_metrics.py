@@ -13,9 +13,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from lab.load import prepare, read_properties
 from strongbox.roles.metrics import monitoring_config
-from tests.machine.brokers.cluster_support import MEASURED, Running
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import THOROUGH, takes_long
+from tests.support.local.brokers.cluster import MEASURED, Running
 
 
 def test_broker_exports_every_metric_that_alerts_and_dashboards_use(

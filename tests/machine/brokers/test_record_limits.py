@@ -19,9 +19,9 @@ from strongbox.services import record_size_limit
 from strongbox.workflows.verify import open_cves
 from strongbox.workflows.verify.host import collect_state
 from strongbox.workflows.verify.host.host_state import BrokerQuery
-from tests.machine.access_support import HEAP, NAME, RECORD_LIMIT, Ours
-from tests.machine.brokers.cluster_support import Running
 from tests.support.execution.speed import HANGS_S, until
+from tests.support.local.access import HEAP, NAME, RECORD_LIMIT, Ours
+from tests.support.local.brokers.cluster import Running
 
 
 @contextmanager

@@ -17,13 +17,13 @@ from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.shell_commands import build_scram_target, derive_scram_credentials
 from strongbox.services.host.own_broker import BrokerReport, BrokerState
-from tests.machine.access_support import NAME
-from tests.machine.brokers.cluster_support import Running
-from tests.machine.brokers.probes_support import gets_in
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.tls_support import CLUSTER, canary
+from tests.support.local.access import NAME
+from tests.support.local.brokers.cluster import Running
+from tests.support.local.brokers.probes import gets_in
+from tests.support.pki.tls import CLUSTER, canary
 
 
 def test_scram_passwords_are_set_only_where_they_differ(broker: Running) -> None:

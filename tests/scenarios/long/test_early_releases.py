@@ -5,13 +5,13 @@
 
 import pytest
 
-from tests.scenarios.long.release_support import (
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.long.release import (
     commit_offsets,
     install_with_clone,
     restart_under_load,
 )
-from tests.scenarios.zookeeper_support import observe_clients, upgrade_folder
-from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.zookeeper import observe_clients, upgrade_folder
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 

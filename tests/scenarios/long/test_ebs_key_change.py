@@ -6,7 +6,8 @@ is one replica, so the ledger's records can come only from the copied volumes.
 
 import pytest
 
-from tests.scenarios.aws_support import (
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.aws import (
     ALIAS,
     HOST,
     MOUNTS,
@@ -20,7 +21,6 @@ from tests.scenarios.aws_support import (
     reboot_instance,
     volumes_under,
 )
-from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import answers
 
 __all__ = ["aws", "instances"]

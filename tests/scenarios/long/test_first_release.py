@@ -9,13 +9,13 @@ import gzip
 
 import pytest
 
-from tests.scenarios.long.release_support import (
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.long.release import (
     commit_offsets,
     install_with_clone,
     restart_under_load,
 )
-from tests.scenarios.zookeeper_support import upgrade_folder
-from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.zookeeper import upgrade_folder
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]

@@ -7,13 +7,13 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from lab import lifecycle, network
-from tests.scenarios import kraft_support as support
-from tests.scenarios.long import debian_mirror_support as mirror
-from tests.scenarios.scenario_support import LEDGER
 from tests.support.cluster.kraft_quorum import followers
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import kraft as support
+from tests.support.scenarios.long import debian_mirror as mirror
+from tests.support.scenarios.scenario import LEDGER
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = takes_long

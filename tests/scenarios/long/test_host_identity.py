@@ -12,11 +12,11 @@ import pytest
 from lab import lifecycle
 from lab.consoles import read_fingerprint
 from lab.state import PROJECT, USER
-from tests.scenarios.kraft_support import SCRAM_PORT, new_secret
-from tests.scenarios.long import tpm_support as support
 from tests.support.cluster.run_results import changed
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.kraft import SCRAM_PORT, new_secret
+from tests.support.scenarios.long import tpm as support
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]

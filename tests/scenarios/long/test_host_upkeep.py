@@ -2,14 +2,14 @@
 
 import pytest
 
-from tests.scenarios import kraft_support as support
-from tests.scenarios.long import debian_mirror_support as mirror
-from tests.scenarios.long.storage_support import DEVICES, install_packages, reboot_unattended
-from tests.scenarios.revocation_support import list_findings
-from tests.scenarios.vault_support import in_lab, issue_host_credential, openbao
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import kraft as support
+from tests.support.scenarios.long import debian_mirror as mirror
+from tests.support.scenarios.long.storage import DEVICES, install_packages, reboot_unattended
+from tests.support.scenarios.revocation import list_findings
+from tests.support.scenarios.vault import in_lab, issue_host_credential, openbao
 
 __all__ = ["in_lab", "openbao"]
 pytestmark = [pytest.mark.own_kernel, takes_long]

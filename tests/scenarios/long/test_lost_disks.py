@@ -7,15 +7,14 @@ import subprocess
 import pytest
 
 from strongbox.custody import age_identity
-from tests.scenarios import decommission_support as decommission
-from tests.scenarios import revocation_support as revocation
-from tests.scenarios.kraft_support import wait_until_healthy
-from tests.scenarios.long.recovery_support import assert_verified_after_reset, reboot_and_unlock
-from tests.scenarios.scenario_support import LEDGER
-from tests.scenarios.zookeeper_support import observe_clients
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import decommission, revocation
+from tests.support.scenarios.kraft import wait_until_healthy
+from tests.support.scenarios.long.recovery import assert_verified_after_reset, reboot_and_unlock
+from tests.support.scenarios.scenario import LEDGER
+from tests.support.scenarios.zookeeper import observe_clients
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 

@@ -7,16 +7,16 @@ import shutil
 import pytest
 
 from lab import lifecycle
-from tests.scenarios import revocation_support as revocation
-from tests.scenarios.kraft_support import wait_until_healthy
-from tests.scenarios.long.recovery_support import assert_verified_after_reset, reboot_and_unlock
-from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
-from tests.scenarios.scenario_support import ACCESS, LEDGER
-from tests.scenarios.zookeeper_support import observe_clients
 from tests.support.cluster.run_results import failure_output
 from tests.support.disks import at_rest
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import revocation
+from tests.support.scenarios.kraft import wait_until_healthy
+from tests.support.scenarios.long.recovery import assert_verified_after_reset, reboot_and_unlock
+from tests.support.scenarios.long.snapshot import restore_snapshot, take_snapshot
+from tests.support.scenarios.scenario import ACCESS, LEDGER
+from tests.support.scenarios.zookeeper import observe_clients
 from tests.support.verification.verify_runs import verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]

@@ -9,12 +9,12 @@ from collections import Counter
 
 import pytest
 
-from tests.scenarios.kraft_support import create_topic, declare_more, in_sync_replicas
-from tests.scenarios.long.size_clients import PARTITIONS, list_topics, name_application
-from tests.scenarios.long.size_support import Stage
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.kraft import create_topic, declare_more, in_sync_replicas
+from tests.support.scenarios.long.size import Stage
+from tests.support.scenarios.long.size_clients import PARTITIONS, list_topics, name_application
 from tests.support.verification.verify_runs import answers, read_newest
 
 pytestmark = takes_long

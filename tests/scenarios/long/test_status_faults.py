@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.scenarios.status_causes_support import expire_certificate
-from tests.scenarios.status_faults_support import FAULTS, cause_and_repair, repair
 from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.status_causes import expire_certificate
+from tests.support.scenarios.status_faults import FAULTS, cause_and_repair, repair
 
 pytestmark = takes_long
 _IN_KRAFT = "lost list of revocations"  # that scenario repairs it

@@ -9,17 +9,17 @@ import re
 import pytest
 
 from lab import lifecycle
-from tests.scenarios import company_root_support as company
-from tests.scenarios import revocation_support as revocation
-from tests.scenarios.long.release_support import release
-from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
-from tests.scenarios.zookeeper_support import (
+from tests.support.cluster.run_results import failure_output
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import company_root as company
+from tests.support.scenarios import revocation
+from tests.support.scenarios.long.release import release
+from tests.support.scenarios.long.snapshot import restore_snapshot, take_snapshot
+from tests.support.scenarios.zookeeper import (
     read_strongbox_version,
     up_with_release,
     upgrade_folder,
 )
-from tests.support.cluster.run_results import failure_output
-from tests.support.execution.thorough import takes_long
 
 __all__ = ["release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]

@@ -7,10 +7,10 @@ import shutil
 
 import pytest
 
-from tests.scenarios import kraft_support as support
-from tests.scenarios.long import third_party_support as third_party
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import kraft as support
+from tests.support.scenarios.long import third_party
 
 pytestmark = [
     takes_long,

@@ -9,15 +9,15 @@ import shlex
 import pytest
 
 from strongbox.engine.removed_settings import REMOVED_SWITCHES
-from tests.scenarios.long.release_support import commit_offsets, release
-from tests.scenarios.zookeeper_support import (
+from tests.support.cluster.lab_cluster import INVENTORY
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios.long.release import commit_offsets, release
+from tests.support.scenarios.zookeeper import (
     observe_clients,
     read_strongbox_version,
     up_with_release,
     upgrade_folder,
 )
-from tests.support.cluster.lab_cluster import INVENTORY
-from tests.support.execution.thorough import takes_long
 
 __all__ = ["release"]
 pytestmark = [takes_long, pytest.mark.own_kernel]

@@ -1,7 +1,7 @@
 """One host with LUKS, ZooKeeper and Connect is upgraded from 16005834. Then it goes back: to its
 snapshots, from KRaft to ZooKeeper, and finally to running without strongbox.
 
-It unlocks at boot through Vault. `storage_support` describes its disks.
+It unlocks at boot through Vault. `tests.support.scenarios.long.storage` describes its disks.
 """
 
 import json
@@ -10,24 +10,24 @@ import shutil
 import pytest
 
 from lab import lifecycle
-from tests.scenarios import kraft_support as support
-from tests.scenarios import revocation_support as revocation
-from tests.scenarios.long import storage_support as storage
-from tests.scenarios.long.connector_support import declare_connector
-from tests.scenarios.long.own_ca_support import OwnCas
-from tests.scenarios.long.release_support import release
-from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
-from tests.scenarios.scenario_support import LEDGER
-from tests.scenarios.vault_support import in_lab, issue_host_credential, openbao
-from tests.scenarios.zookeeper_support import (
+from tests.support.cluster.lab_cluster import INVENTORY
+from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
+from tests.support.scenarios import kraft as support
+from tests.support.scenarios import revocation
+from tests.support.scenarios.long import storage
+from tests.support.scenarios.long.connector import declare_connector
+from tests.support.scenarios.long.own_ca import OwnCas
+from tests.support.scenarios.long.release import release
+from tests.support.scenarios.long.snapshot import restore_snapshot, take_snapshot
+from tests.support.scenarios.scenario import LEDGER
+from tests.support.scenarios.vault import in_lab, issue_host_credential, openbao
+from tests.support.scenarios.zookeeper import (
     observe_clients,
     read_strongbox_version,
     up_with_release,
     upgrade_folder,
 )
-from tests.support.cluster.lab_cluster import INVENTORY
-from tests.support.execution.speed import until
-from tests.support.execution.thorough import takes_long
 
 __all__ = ["in_lab", "openbao", "release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]

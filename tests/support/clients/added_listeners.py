@@ -22,7 +22,7 @@ from tests.support.execution.speed import HANGS_S, until
 from tests.support.leaks.secret_search import _LEFT, assert_none, sshd_pids, traced
 from tests.support.oidc.identity_provider import Provider
 from tests.support.pki.signing_ca import Signer, pem
-from tests.unit.tls_support import canary
+from tests.support.pki.tls import canary
 
 _SEARCHED = f"""{_LEFT}
 cd /srv/strongbox/kafka

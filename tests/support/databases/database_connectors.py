@@ -15,7 +15,7 @@ from lab.state import GATEWAY
 from tests.support.cluster.lab_cluster import Cluster, Result, lab_with
 from tests.support.databases.postgres import PORT, SINK, Postgres, fetched
 from tests.support.execution.speed import until
-from tests.unit.tls_support import canary
+from tests.support.pki.tls import canary
 
 TOPIC = "shop.public.orders"
 ORDERS = "select id, amount, card from orders order by id"

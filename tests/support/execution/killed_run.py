@@ -21,7 +21,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra_cli.main import main
 
 from strongbox.pki import ca_lifecycle
-from tests.unit.tls_support import FastAge
+from tests.support.pki.tls import FastAge
 
 
 class Moments:

@@ -19,7 +19,7 @@ from importlib import import_module
 from pathlib import Path
 
 for path in sorted(Path("strongbox").rglob("[!_]*.py")):
-    if path.parts[1] != "project" and "templates" not in path.parts:
+    if {"new", "templates"}.isdisjoint(path.parts):
         import_module(".".join(path.with_suffix("").parts))
 
 for request in sys.stdin:

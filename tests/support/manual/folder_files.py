@@ -60,5 +60,5 @@ def assert_all_listed(folder, *below):
     ]
     assert not unlisted, (
         f"{unlisted}: add this kind of file to {_PAGE.name}, and its readers to "
-        "tests/unit/cli/test_folder_files.py"
+        "tests/unit/test_folder_files.py"
     )

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.machine import siem
 from tests.support.cluster.lab_cluster import Cluster
+from tests.support.local import siem
 
 PORT = 2514
 OUT = "/run/siem"

@@ -35,13 +35,10 @@ _RUNNERS = {
     "run_script_checked", "run_until_exit",
 }  # fmt: skip
 _OPERATOR_ONLY = (
-    "cli/", "inventory/", "operator_io/git.py", "project/", "version.py",
-    "workflows/readiness/report_signers.py",
+    "cli/", "inventory/", "operator_io/git.py", "version.py", "workflows/messages/",
+    "workflows/mirror/", "workflows/new/", "workflows/readiness/report_signers.py",
+    "workflows/renewal_timer.py",
 )  # fmt: skip
-_SCANNED_ANYWAY = re.compile(
-    r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history)\.py"
-    r"|cli/(connectors_rest_calls|principal_revocation)\.py"
-)
 _DIRECTIVE = r"(?m)^([A-Z]+[a-z][A-Za-z]*)="
 _UNKNOWN = "\0"
 
@@ -163,7 +160,7 @@ def sources(package: Path) -> Iterator[Path]:
     """Yield the files that can contain commands for hosts."""
     for file in sorted(package.rglob("*")):
         name = file.relative_to(package).as_posix()
-        if name.startswith(_OPERATOR_ONLY) and not _SCANNED_ANYWAY.fullmatch(name):
+        if name.startswith(_OPERATOR_ONLY):
             continue
         if file.suffix in (".py", ".sh") or UNITS.fullmatch(file.name):
             yield file

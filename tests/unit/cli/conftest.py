@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.cli.java_support import Jvm
+from tests.support.cli.java import Jvm
 
 
 @pytest.fixture(scope="package")

@@ -22,6 +22,9 @@ from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import RotationStage
 from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls import ca_chain, crypto_assets, expiry_report
+from tests.support.cli.ca_chain import CA, cluster, csr, refused, run_ca, save_response  # noqa: F401
+from tests.support.pki import ca_directory
+from tests.support.pki.ca_directory import directory_of, load
 from tests.support.pki.company_ca import (
     ANY_DEPTH,
     DAY,
@@ -32,11 +35,8 @@ from tests.support.pki.company_ca import (
     printable,
     reverse,
 )
-from tests.unit import ca_directory
-from tests.unit.ca_directory import directory_of, load
-from tests.unit.cli.ca_chain_support import CA, cluster, csr, refused, run_ca, save_response  # noqa: F401
-from tests.unit.roles.messages.bundles_support import INVENTORY
-from tests.unit.tls_support import CLUSTER, make_authority, pem
+from tests.support.pki.tls import CLUSTER, make_authority, pem
+from tests.support.roles.messages.bundles import INVENTORY
 
 DATA = Path(__file__).parents[2] / "data"
 SETTINGS = TlsSettings.load({})

@@ -25,8 +25,9 @@ from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import CaKeyring, RotationStage
 from strongbox.pki.settings import TlsSettings
 from strongbox.roles.messages import signing_keys
+from tests.support.cli.site import create_site
 from tests.support.pki import signing_ca
-from tests.unit.ca_directory import (
+from tests.support.pki.ca_directory import (
     NOW,
     anchor_of,
     as_format,
@@ -38,9 +39,8 @@ from tests.unit.ca_directory import (
     rotate,
     snapshot,
 )
-from tests.unit.cli.site_support import create_site
-from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
-from tests.unit.tls_support import CLUSTER
+from tests.support.pki.tls import CLUSTER
+from tests.support.roles.messages.bundles import INVENTORY, ORDERS
 
 CA = Path("ca", CLUSTER)
 BILLING = ("clients", "issue", "billing")

@@ -15,12 +15,12 @@ from strongbox.roles.clients.standalone.client_properties import parse_client_pr
 from strongbox.wiring import broker_inputs
 from strongbox.wiring.shared_role_inputs import authentication_problems
 from strongbox.workflows.verify import verification_inputs
+from tests.support.cli.client import LISTENERS, as_released
+from tests.support.cli.client import site as site
 from tests.support.pki import signing_ca
-from tests.unit.cli.client_support import LISTENERS, as_released
-from tests.unit.cli.client_support import site as site
-from tests.unit.roles.kafka.settings_support import staff
-from tests.unit.roles.messages.bundles_support import INVENTORY
-from tests.unit.tls_support import NOW, pem
+from tests.support.pki.tls import NOW, pem
+from tests.support.roles.kafka.settings import staff
+from tests.support.roles.messages.bundles import INVENTORY
 
 SUBJECT = "CN=payroll,OU=apps,O=Example Bank"
 

@@ -28,12 +28,12 @@ from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.expiry_report import report_client_certificates
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from tests.support.cli.client import site as site
 from tests.support.manual.folder_files import assert_all_listed
-from tests.unit import ca_directory
-from tests.unit.ca_directory import anchor_of, snapshot
-from tests.unit.cli.client_support import site as site
-from tests.unit.roles.clients.check_connection_support import check
-from tests.unit.roles.messages.bundles_support import INVENTORY
+from tests.support.pki import ca_directory
+from tests.support.pki.ca_directory import anchor_of, snapshot
+from tests.support.roles.clients.check_connection import check
+from tests.support.roles.messages.bundles import INVENTORY
 
 CA, ANCHOR, BUNDLE = Path("ca/payments"), Path("ca-trust/payments"), Path("clients/billing")
 RECORD, KEYS = CA / "issued/client-billing.pem", ClientKeys(CA, ANCHOR)

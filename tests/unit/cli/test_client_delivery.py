@@ -15,13 +15,13 @@ from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import RotationStage
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from tests.unit import ca_directory
-from tests.unit.ca_directory import anchor_of
-from tests.unit.cli.client_support import site as site
-from tests.unit.roles.messages import bundles_support
-from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
+from tests.support.cli.client import site as site
+from tests.support.pki import ca_directory
+from tests.support.pki.ca_directory import anchor_of
+from tests.support.roles.messages import bundles
+from tests.support.roles.messages.bundles import INVENTORY, ORDERS
 
-encrypting = bundles_support.site
+encrypting = bundles.site
 CA = Path("ca/payments")
 COPY = """env >variables; to=store/$STRONGBOX_CLIENT
 test ! -e down && mkdir -p $to && cp "$STRONGBOX_BUNDLE"/* $to"""

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from strongbox.workflows.readiness.known_gaps import find_risks
-from tests.unit.roles.messages.bundles_support import INVENTORY, site  # noqa: F401
+from tests.support.roles.messages.bundles import INVENTORY, site  # noqa: F401
 
 INHERITED = {
     "keys-in-sudo-recordings", "former-sidecar-keys", "skipped-upgrade-steps",

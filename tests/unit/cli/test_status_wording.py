@@ -17,7 +17,7 @@ from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateSt
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.revocation_plan import describe_unenforced_revocations
 from strongbox.workflows.status.findings import list_findings
-from tests.scenarios.status_faults_support import HEALTHY, observe
+from tests.support.scenarios.status_faults import HEALTHY, observe
 
 _WORDINGS = [
     "needs work",

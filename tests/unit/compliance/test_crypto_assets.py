@@ -27,18 +27,18 @@ from strongbox.workflows.verify.facts import fetch_tls_support
 from strongbox.workflows.verify.host import cipher_suites, peer_tls_port_scan
 from strongbox.workflows.verify.report import store_report
 from strongbox.workflows.verify.role_assets import ASSET_SOURCES
+from tests.support.disks.simulated_volume import SimulatedVolume
 from tests.support.execution.speed import HANGS_S
 from tests.support.hosts.call_replies import call_locally
 from tests.support.hosts.simulated_calls import local_host
+from tests.support.pki.tls import NOW, canary
+from tests.support.roles.messages.bundles import ORDERS
+from tests.support.roles.messages.bundles import site as site
 from tests.support.verification.cbom import validated
-from tests.unit.compliance.crypto_assets_support import AES_128, AES_256, report, server
-from tests.unit.roles.evidence.checks_support import declared
-from tests.unit.roles.evidence.port_scan_support import identities as identities
-from tests.unit.roles.evidence.port_scan_support import listener
-from tests.unit.roles.messages.bundles_support import ORDERS
-from tests.unit.roles.messages.bundles_support import site as site
-from tests.unit.simulated_volume import SimulatedVolume
-from tests.unit.tls_support import NOW, canary
+from tests.support.verification.checks import declared
+from tests.support.verification.crypto_assets import AES_128, AES_256, report, server
+from tests.support.verification.port_scan import identities as identities
+from tests.support.verification.port_scan import listener
 
 
 def probed(context):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.wiring import get_host_context
-from tests.unit.engine.settings_support import cluster
+from tests.support.engine.settings import cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
 API_PAGE = PROJECT / "docs/python-api.md"

@@ -12,8 +12,8 @@ import pytest
 from strongbox.cli import main
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.cli.setting_rows import list_setting_rows
+from tests.support.cli.help import run
 from tests.support.source_scans.string_literals import list_string_literals
-from tests.unit.cli.help_support import run
 
 PROJECT = Path(__file__).resolve().parents[3]
 #: Stands for a value that a message computes.

@@ -17,7 +17,7 @@ from strongbox.services.role import ServiceHostRole
 from strongbox.wiring import get_host_context
 from strongbox.wiring.host_roles import build_host_roles
 from strongbox.workflows.verify.verification_inputs import list_all_checks
-from tests.unit.wiring.clusters_support import CLUSTERS, declare_cluster
+from tests.support.wiring.clusters import CLUSTERS, declare_cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
 FOLDER = PROJECT / "strongbox/roles"
@@ -153,6 +153,11 @@ def describe_files(role):
     return [wrap(introduction), "\n".join(f"- `{path}`" for path in paths)]
 
 
+def defines_check(source, check_id):
+    definition = rf'(define_check\(|Check\(|_ID =)\s*"{re.escape(check_id)}"'
+    return f'"{check_id}"' in source and re.search(definition, source)
+
+
 @cache
 def list_checks_by_role():
     """A check belongs to the role whose source defines it."""
@@ -161,9 +166,8 @@ def list_checks_by_role():
         role: "".join(path.read_text() for path in (FOLDER / role).rglob("*.py")) for role in NAMES
     }
     for check in list_all_checks():
-        definition = re.compile(rf'(define_check\(|Check\(|_ID =)\s*"{re.escape(check.id)}"')
         for role, source in sources.items():
-            if f'"{check.id}"' in source and definition.search(source):
+            if defines_check(source, check.id):
                 checks[role].append(check)
     return checks
 
@@ -207,10 +211,13 @@ def test_readme_of_a_role_names_the_first_module_and_links_to_existing_files(rol
     assert [target for target in targets if not (FOLDER / role / target).exists()] == []
 
 
-def test_every_check_is_in_one_readme_or_in_the_index():
+def test_every_check_is_in_one_readme_or_in_the_workflow():
     listed = [check.id for checks in list_checks_by_role().values() for check in checks]
     index = (PROJECT / "roles/README.md").read_text()
-    listed += re.findall(r"`([\w.-]+)`", re.search(r"The checks (.*?) span", index, re.DOTALL)[1])
+    assert "strongbox/workflows/verify/" in index
+    workflow = (PROJECT / "strongbox/workflows/verify").glob("*.py")
+    source = "".join(path.read_text() for path in workflow)
+    listed += [check.id for check in list_all_checks() if defines_check(source, check.id)]
     assert sorted(listed) == [check.id for check in list_all_checks()]
 
 

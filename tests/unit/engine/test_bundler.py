@@ -13,7 +13,7 @@ from strongbox.custody.backend_base import list_boot_unwrap_modules
 from strongbox.engine import bundler
 from strongbox.engine.bundler import bundle_definitions, bundle_program
 from strongbox.roles.volumes.boot.files import PIN_MODULES
-from tests.unit.engine.bundler_support import PACKAGE, SENT, STANDALONE
+from tests.support.engine.bundler import PACKAGE, SENT, STANDALONE
 
 OLDEST = (3, 9)
 

@@ -16,7 +16,7 @@ from strongbox.engine.fact_cache import (
 )
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.operations import read_cached_or_recheck
-from tests.unit.engine.fact_cache_support import (
+from tests.support.engine.fact_cache import (
     ONE,
     TWO,
     batch_reply,

@@ -5,8 +5,8 @@ from pyinfra.api import State
 
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, host_call
+from tests.support.engine.host_functions import Colour, Order, Point, echo, fail, sleep
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, sleep
 
 ORDER = Order(b"\0\xff", Colour.RED, (Point(1, 2),), {3: frozenset({"a"})}, "\udc80 é")
 

@@ -38,7 +38,7 @@ from strongbox.roles.hardening.host.kernel_probe import (
     probe_systemd_config,
 )
 from strongbox.roles.hardening.host.permissions_probe import find_wrong_permission_files
-from tests.unit.engine.fact_cache_support import question as in_shell
+from tests.support.engine.fact_cache import question as in_shell
 
 PACKAGE = Path(strongbox.__file__).parent
 PROGRAMS = sorted(path for path in PACKAGE.rglob("host/*.py") if not path.name.startswith("_"))

@@ -7,8 +7,8 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES
 from strongbox.workflows.verify import verification_inputs
 from strongbox.workflows.verify.model import parse_setting_name
-from tests.unit.engine.settings_support import cluster
-from tests.unit.roles.kafka.settings_support import PROVIDER, staff
+from tests.support.engine.settings import cluster
+from tests.support.roles.kafka.settings import PROVIDER, staff
 
 ONE_REPLICA = "kafka_allow_acks_from_one_replica"
 KEYS = {key for role in ROLES for key in role.field_names_by_key()}

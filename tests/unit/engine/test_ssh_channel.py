@@ -14,9 +14,9 @@ from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.run_options import SessionError
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from tests.support.engine.host_functions import Colour, Order, Point, echo, fail, repeat
 from tests.support.execution.daemon import Daemon
 from tests.support.hosts.ssh_host import SshHost
-from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, repeat
 
 SECRET = "CANARY-0123456789"
 ORDER = Order(SECRET.encode(), Colour.RED, (Point(1, 2),), {3: frozenset("a")}, SECRET)

@@ -12,7 +12,7 @@ from strongbox.wiring import get_host_context
 from strongbox.wiring.access import client_usage_log_paths, super_user_probes
 from strongbox.wiring.desired_placement import reassignment_placement
 from strongbox.wiring.required_connections import list_required_connections
-from tests.unit.inventory.shared_hosts_support import KRAFT, declare_shared
+from tests.support.inventory.shared_hosts import KRAFT, declare_shared
 
 ONE_REPLICA = {"kafka_default_replication_factor": 1, "kafka_min_insync_replicas": 1}
 JOINS = {"brokers": {7: "old.test:9092"}, "listeners": {"PLAINTEXT": 9092}}

@@ -10,7 +10,7 @@ from lab.state import PROJECT, Lab
 from lab.vagrant import declare as declaration
 from lab.vagrant import plan
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
-from tests.unit.lab.vagrant_support import write
+from tests.support.lab.vagrant import write
 
 
 @pytest.fixture

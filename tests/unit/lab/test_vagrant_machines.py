@@ -7,7 +7,7 @@ import pytest
 
 from lab.state import LabError
 from lab.vagrant import declare, identity, machines, plan, probe, prove
-from tests.unit.lab.vagrant_support import HOST_KEY, write
+from tests.support.lab.vagrant import HOST_KEY, write
 
 
 def test_no_machines_are_listed_before_the_first_is_created(tmp_path):

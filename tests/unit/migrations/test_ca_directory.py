@@ -17,8 +17,8 @@ from strongbox.pki.cluster_cas import CaError, CaKeyring, RotationStage
 from strongbox.pki.private_keys import KeyType
 from strongbox.pki.trust_anchor import TrustError
 from strongbox.roles.messages import signing_keys
-from tests.unit import ca_directory
-from tests.unit.ca_directory import (
+from tests.support.pki import ca_directory
+from tests.support.pki.ca_directory import (
     NOW,
     PASSPHRASE,
     as_format_5,
@@ -31,7 +31,7 @@ from tests.unit.ca_directory import (
     snapshot,
     write_manifest,
 )
-from tests.unit.tls_support import CLUSTER, FastAge, make_authority, pem
+from tests.support.pki.tls import CLUSTER, FastAge, make_authority, pem
 
 NAME = CaName.CLUSTER
 LIVE = [RotationStage.ANNOUNCED, RotationStage.OFFERED, RotationStage.ISSUING]

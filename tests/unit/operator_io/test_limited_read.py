@@ -11,14 +11,13 @@ from strongbox.operator_io.limited_read import MIB, FileTooLargeError, read_file
 PACKAGE = Path(strongbox.__file__).parent
 # These read only files of the package or the kernel, or they run on hosts.
 UNLIMITED = """
-    cli/manual engine/bundler engine/operations operator_io/disk_cache project/__init__
-    project/pipelines protocol/connection roles/connectors/plugins custody/aws_regions
-    custody/backend_support roles/ebs/facts roles/hardening/heap_dump_destination
-    roles/metrics/files roles/metrics/monitoring_config roles/redaction/redactor_sources
-    pki/ca_passphrase roles/volumes/boot/files
-    roles/volumes/boot/open_at_boot roles/volumes/boot/unlock_key_server
-    roles/volumes/locked_notice roles/volumes/scripts/__init__ services/_broker_defaults
-    services/kafka_config_validation services/start_trial version
+    cli/manual custody/aws_regions custody/backend_support engine/bundler engine/operations
+    operator_io/disk_cache pki/ca_passphrase protocol/connection roles/connectors/plugins
+    roles/ebs/facts roles/hardening/heap_dump_destination roles/metrics/files
+    roles/metrics/monitoring_config roles/redaction/redactor_sources roles/volumes/boot/files
+    roles/volumes/boot/open_at_boot roles/volumes/boot/unlock_key_server roles/volumes/locked_notice
+    roles/volumes/scripts/__init__ services/broker_defaults services/kafka_config_validation
+    services/start_trial version workflows/new/__init__ workflows/new/pipelines
 """.split()  # noqa: SIM905
 
 

@@ -10,8 +10,8 @@ from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.redaction.rules import extract_example_secrets, load_redaction_rules
 from strongbox.roles.zookeeper import files as zookeeper_files
 from tests.support.execution.thorough import examples
-from tests.unit.roles.kafka import files_support
-from tests.unit.roles.zookeeper import files_support as zookeeper_support
+from tests.support.roles.kafka import files as files_support
+from tests.support.roles.zookeeper import files as zookeeper_support
 
 # Each syntax in which a secret (%s) can appear in a host's configuration, units and scripts.
 FORMS = {

@@ -7,7 +7,7 @@ from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.roles.connect.settings import ConnectSettings
 from strongbox.roles.connectors.plan import _list_config_changes
 from strongbox.roles.redaction.rules import load_redaction_rules, redact_log_text
-from tests.unit.roles.connectors.settings_support import declared
+from tests.support.roles.connectors.settings import declared
 
 RULES = load_redaction_rules()
 CANARY = "Qx8CANARYk3J9vLm2Zp7Rw4Tb6Yn"

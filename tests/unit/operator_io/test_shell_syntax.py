@@ -21,8 +21,8 @@ from strongbox.pki.key_services.pkcs11_pin import read_pin
 from strongbox.pki.settings import TlsSettings
 from strongbox.roles.audit import evidence
 from strongbox.workflows.verify.library_scan import LibraryScanner
-from tests.unit.cli.client_support import site as site
-from tests.unit.roles.messages.bundles_support import INVENTORY
+from tests.support.cli.client import site as site
+from tests.support.roles.messages.bundles import INVENTORY
 
 REFUSAL = r"has .*, but runs without a shell: for `sh -c`"
 

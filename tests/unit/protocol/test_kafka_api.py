@@ -19,7 +19,7 @@ from strongbox.protocol.zookeeper_api import ZnodeAclEntry
 from strongbox.roles.access import admin_requests
 from strongbox.roles.access.admin_requests import ChangeRequest
 from tests.support.execution.thorough import examples
-from tests.unit.protocol.kafka_api_support import (
+from tests.support.protocol.kafka_api import (
     ACTIVE,
     FOLLOWER,
     RECORDED,

@@ -3,7 +3,7 @@ import os
 import pytest
 
 from tests.runner import jobs, suite
-from tests.unit.runner.project_support import FILES, commit, git, write
+from tests.support.runner.project import FILES, commit, git, write
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from lab.state import PROJECT
-from tests.unit.runner.project_support import AWS, FILES, ONE_HOST, commit
+from tests.support.runner.project import AWS, FILES, ONE_HOST, commit
 
 _, FIRST, REST = (PROJECT / ".ci/run").read_text().partition("as_newcomer() {")
 RUNNER = """

@@ -16,4 +16,4 @@ def test_no_module_imports_from_a_test_file():
         for path in (PROJECT / "tests").rglob("*.py")
         if IMPORT_OF_TEST_FILE.search(path.read_text())
     ]
-    assert importers == [], "move the shared code into tests/support, or a *_support.py beside it"
+    assert importers == [], "move the shared code into tests/support"

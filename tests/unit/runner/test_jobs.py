@@ -16,7 +16,7 @@ from tests.runner.jobs import (
     run_jobs,
 )
 from tests.support.execution.speed import WAIT_S
-from tests.unit.runner.project_support import commit
+from tests.support.runner.project import commit
 
 pytestmark = pytest.mark.usefixtures("project")
 

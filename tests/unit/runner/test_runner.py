@@ -10,7 +10,7 @@ from lab.state import PROJECT
 from tests.runner import changes
 from tests.runner.long import main
 from tests.support.execution.preloaded import run_preloaded
-from tests.unit.runner.project_support import (
+from tests.support.runner.project import (
     MAP,
     QUICK,
     SLOW,

@@ -7,8 +7,8 @@ import pytest
 from lab.state import PROJECT
 from tests.runner import suite
 from tests.runner.suite import PYTEST, main
-from tests.scenarios.scenario_support import applied_deploy
-from tests.unit.runner.project_support import ONE_HOST, assert_refused, commit, invoke
+from tests.support.runner.project import ONE_HOST, assert_refused, commit, invoke
+from tests.support.scenarios.scenario import applied_deploy
 
 STEPS = """
 import gc

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.runner.suite import main
-from tests.unit.runner.project_support import (
+from tests.support.runner.project import (
     AWS,
     MAP,
     ONE_HOST,

@@ -13,7 +13,7 @@ from strongbox.roles.metrics.host.service_labels import copy_changed_files
 from strongbox.services.disk_failure_report import advise_on_disk_failure, describe_disk_failure
 from strongbox.services.host import disk_failures
 from strongbox.services.host.disk_failures import DiskFailure, read_disk_failures
-from tests.unit.roles.kafka.files_support import file, host
+from tests.support.roles.kafka.files import file, host
 
 _SAMPLE = 'strongbox_disk_failure_timestamp_seconds{folder="/a",device="b",error="c"} 60\n'
 

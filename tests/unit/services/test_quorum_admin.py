@@ -17,16 +17,16 @@ from strongbox.services.broker_controller_common import QuorumAccess
 from strongbox.services.host import quorum_admin
 from strongbox.services.host.readiness import StartWait
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.protocol.kafka_api_support import (
+from tests.support.protocol.kafka_api import (
     ACTIVE,
     CONTROLLERS,
     FOLLOWER,
     RECORDED,
     VERSIONS,
 )
-from tests.unit.roles.kafka.partition_state_support import broker, stores
-from tests.unit.services.commands_support import tool
-from tests.unit.services.quorum_admin_support import (
+from tests.support.roles.kafka.partition_state import broker, stores
+from tests.support.services.commands import tool
+from tests.support.services.quorum_admin import (
     ALTER,
     APIS,
     CLUSTER,

@@ -10,8 +10,8 @@ from strongbox.services.kafka_config_validation import find_config_problem
 from strongbox.services.record_size_limit import KAFKA_3_OPTION, PROPERTY, choose_default_limit
 from strongbox.wiring import get_host_context
 from strongbox.wiring.shared_role_inputs import archive_problems
-from tests.unit.roles.kafka.files_support import file, properties
-from tests.unit.wiring.migration_support import declare
+from tests.support.roles.kafka.files import file, properties
+from tests.support.wiring.migration import declare
 
 MIB = 1 << 20
 JARS = {"3.9": ("kafka-clients-3.9.2", "zookeeper-3.8.6"), "4.4": ("kafka_2.13-4.4.0",)}

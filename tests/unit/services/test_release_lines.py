@@ -14,7 +14,7 @@ from strongbox.services.release_lines import LINES
 from strongbox.system.archive_spec import Archive, ArchiveError
 from strongbox.wiring.shared_role_inputs import build_log_redactor, build_quorum_config
 from tests.support.releases.kafka_4_3 import KAFKA_4_3
-from tests.unit.wiring.clusters_support import declare_cluster
+from tests.support.wiring.clusters import declare_cluster
 
 ARCHIVE = Archive("dist/kafka_2.13-4.3.2.tgz", "0" * 128, False, frozenset())
 

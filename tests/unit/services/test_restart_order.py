@@ -13,7 +13,7 @@ from strongbox.services.restart_order import (
 )
 from strongbox.workflows.verify import canary_crash_proof
 from strongbox.workflows.verify.canary_crash_proof import CrashTestBroker
-from tests.unit.roles.evidence.checks_support import declared
+from tests.support.verification.checks import declared
 
 NAMES = "abcde"
 STATES = [

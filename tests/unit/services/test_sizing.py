@@ -11,7 +11,7 @@ from strongbox.services import sizing
 from strongbox.services.host.resources import RESOURCES_SCRIPT, Resources, parse_resources
 from strongbox.services.record_size_limit import choose_default_limit
 from strongbox.wiring import get_host_context
-from tests.unit.wiring.clusters_support import declare_cluster
+from tests.support.wiring.clusters import declare_cluster
 
 GIB = 1 << 30
 V1_MEMORY, V1_QUOTA = "memory/memory.limit_in_bytes", "cpu/cpu.cfs_quota_us"

@@ -18,7 +18,7 @@ from strongbox.services.systemd_commands import (
     wait_for_keystore_reload_command,
 )
 from tests.support.execution.speed import until
-from tests.unit.services.commands_support import tool
+from tests.support.services.commands import tool
 
 # A fake `date` whose time jumps by years, to show that the wait does not use the wall clock.
 SET_CLOCK = '#!/bin/sh\nexec /bin/date --date="$(shuf -i 1-9 -n 1) years" "$@"\n'

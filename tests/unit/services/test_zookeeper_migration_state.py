@@ -17,8 +17,8 @@ from strongbox.services.host.zookeeper_migration_state import (
     read_cluster_id,
     read_migration_state,
 )
-from tests.unit.roles.kafka.operations_support import NAMES, Run
-from tests.unit.services.migration_state_support import (
+from tests.support.roles.kafka.operations import NAMES, Run
+from tests.support.services.migration_state import (
     BEFORE,
     MIGRATION,
     MOVED,

@@ -22,9 +22,9 @@ from strongbox.roles.kafka import files as kafka
 from strongbox.system.distros import DISTROS, PackageNeed, find_distro
 from strongbox.wiring import get_host_context
 from tests.support.hosts.call_replies import answer
-from tests.unit.roles.hardening.plan_support import RIGHT
-from tests.unit.roles.kafka.operations_support import NAMES, Run
-from tests.unit.runtime.reach_hosts_support import HOST
+from tests.support.roles.hardening.plan import RIGHT
+from tests.support.roles.kafka.operations import NAMES, Run
+from tests.support.runtime.reach_hosts import HOST
 
 SETTINGS = HardeningSettings()
 STRONGBOX = Path(strongbox.__file__).parent

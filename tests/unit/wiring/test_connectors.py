@@ -22,9 +22,9 @@ from strongbox.wiring.connectors import (
 )
 from strongbox.wiring.host_context import build_rotation_hosts
 from strongbox.wiring.shared_role_inputs import authentication_problems, principal_clash_problem
-from tests.unit.ca_directory import anchor_of
-from tests.unit.tls_support import YEAR, make_cluster
-from tests.unit.wiring.connectors_support import cluster
+from tests.support.pki.ca_directory import anchor_of
+from tests.support.pki.tls import YEAR, make_cluster
+from tests.support.wiring.connectors import cluster
 
 SOURCE = {"class": "a.Source", "produces": ["shop.*"]}
 

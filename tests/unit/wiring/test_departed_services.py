@@ -12,7 +12,7 @@ from strongbox.roles.zookeeper.files import ZookeeperLayout
 from strongbox.services import lifecycle
 from strongbox.wiring import departed_services
 from strongbox.wiring.departed_services import DepartedService, remove_service, stop_service
-from tests.unit.roles.kafka.operations_support import NAMES, Run
+from tests.support.roles.kafka.operations import NAMES, Run
 
 ZOOKEEPER = DepartedService("old1", ZookeeperLayout("/srv/strongbox"), True)
 FIRST, SECOND, FOURTH = (

@@ -13,7 +13,7 @@ from unittest.mock import patch
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.wiring import get_host_context
-from tests.unit.wiring.clusters_support import (
+from tests.support.wiring.clusters import (
     CLUSTERS,
     declare_cluster,
 )

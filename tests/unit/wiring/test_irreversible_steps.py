@@ -11,8 +11,8 @@ from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.services import unfinished_step
 from strongbox.wiring.phases import migration_status, takeover_status
-from tests.unit.roles.adoption.plan_support import rendered_properties
-from tests.unit.wiring.migration_support import declare
+from tests.support.roles.adoption.plan import rendered_properties
+from tests.support.wiring.migration import declare
 
 ZOOKEEPER, CONTROLLERS, HYBRID, KRAFT, FINAL = MigrationPhase
 ALL_GROUPS = ("zookeepers", "controllers", "brokers")

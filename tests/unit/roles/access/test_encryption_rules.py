@@ -7,7 +7,7 @@ from strongbox.roles.access.encryption_rules import is_encryption_rule
 from strongbox.roles.access.host.reconcile import build_change_requests
 from strongbox.roles.access.plan import DesiredAccess, ObservedAccess, plan_access_changes
 from strongbox.wiring.access import desired_access_state
-from tests.unit.roles.access.settings_support import cluster
+from tests.support.roles.access.settings import cluster
 
 _KEY = {"keys": ["vault:transit/cards"], "writers": ["till"], "readers": []}
 _VAULT = {"messages_vault_address": "https://vault.test", "messages_vault_token_file": "/token"}

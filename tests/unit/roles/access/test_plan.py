@@ -39,7 +39,7 @@ from strongbox.roles.access.plan import (
     revocation_acls,
 )
 from tests.support.execution.thorough import examples
-from tests.unit.protocol.kafka_api_support import answered
+from tests.support.protocol.kafka_api import answered
 
 SUPER = "admin@operators"
 NAMES = st.sampled_from(["orders", "bills", "old"])

@@ -11,7 +11,7 @@ from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.settings import AccessSettings, problems
 from strongbox.wiring.access import desired_access_state
-from tests.unit.roles.access.settings_support import cluster
+from tests.support.roles.access.settings import cluster
 
 
 @pytest.mark.parametrize(

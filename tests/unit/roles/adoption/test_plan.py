@@ -38,9 +38,9 @@ from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.wiring import get_host_context
 from strongbox.wiring.phases import takeover_status
-from tests.unit.protocol.kafka_api_support import answered, cluster_answer, min_isr_answer
-from tests.unit.roles.adoption.plan_support import rendered_properties
-from tests.unit.wiring.migration_support import declare
+from tests.support.protocol.kafka_api import answered, cluster_answer, min_isr_answer
+from tests.support.roles.adoption.plan import rendered_properties
+from tests.support.wiring.migration import declare
 
 OLD, OURS = (1, 2), (101, 102, 103)
 METADATA, CREATE, DELETE = 3, 19, 20

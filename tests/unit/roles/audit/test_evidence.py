@@ -30,8 +30,8 @@ from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.workflows.verify.evaluate import evaluate_check
 from tests.support.hosts.simulated_calls import local_host
-from tests.unit.roles.audit.evidence_support import EVENT, RIGHT, results
-from tests.unit.roles.audit.evidence_support import host as host
+from tests.support.roles.audit.evidence import EVENT, RIGHT, results
+from tests.support.roles.audit.evidence import host as host
 
 SIEM = {"siem": "relp://siem.test:2514"}
 

@@ -16,8 +16,8 @@ from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.role import AuditHostRole
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.wiring import get_host_context, shared_role_inputs
-from tests.unit.roles.access.settings_support import cluster
-from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+from tests.support.pki.tls import CLUSTER, YEAR, make_cluster
+from tests.support.roles.access.settings import cluster
 
 SIEM = "relp://siem.test:2514"
 

@@ -11,7 +11,7 @@ from strongbox.cli.audit import audit
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.audit.host.last_activity import search_last_activity
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.roles.audit.events_support import FILE, LINES
+from tests.support.roles.audit.events import FILE, LINES
 
 START, READ = json.loads(LINES[0]), json.loads(LINES[2])
 MARCH, DAY = 1_772_323_200_000, 86_400_000  # 2026-03-01

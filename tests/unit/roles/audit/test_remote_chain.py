@@ -18,7 +18,7 @@ from strongbox.roles.audit.host.log_pages import PAGE_BYTES, LogPage, read_log_p
 from strongbox.roles.audit.remote_chain import verify_remote_chain
 from tests.support.hosts.call_replies import call_locally
 from tests.support.hosts.simulated_calls import local_host
-from tests.unit.roles.audit.events_support import LINES
+from tests.support.roles.audit.events import LINES
 
 EVENT = {"class_uid": 0, "activity_id": 99, "status_id": 1, "time": 1}
 LOG = "kafka-1.example.com kafka"

@@ -15,8 +15,8 @@ from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import EventLoss
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from tests.support.hosts.call_replies import call_locally
+from tests.support.roles.audit.events import LINES
 from tests.support.verification.audit_chains import verify_folder_hash_chains
-from tests.unit.roles.audit.events_support import LINES
 
 TIMES = [json.loads(line)["time"] for line in LINES]
 

@@ -30,11 +30,11 @@ from strongbox.roles.clients.standalone.check_connection import ClientSetupError
 from strongbox.roles.kafka.layout import ListenerStores
 from tests.support.execution.speed import HANGS_S
 from tests.support.pki import signing_ca
-from tests.unit.protocol.kafka_api_support import cluster_answer
-from tests.unit.roles.clients.check_connection_support import LONG_AGO, NOW, change, check, made
-from tests.unit.roles.clients.check_connection_support import cluster as cluster
-from tests.unit.roles.kafka.partition_state_support import METADATA, broker
-from tests.unit.tls_support import CLUSTER, YEAR, make_cluster, rsa_key
+from tests.support.pki.tls import CLUSTER, YEAR, make_cluster, rsa_key
+from tests.support.protocol.kafka_api import cluster_answer
+from tests.support.roles.clients.check_connection import LONG_AGO, NOW, change, check, made
+from tests.support.roles.clients.check_connection import cluster as cluster
+from tests.support.roles.kafka.partition_state import METADATA, broker
 
 SASL_HANDSHAKE, NO_LOGIN = 17, struct.pack(">ihi", 1, 34, 0)
 

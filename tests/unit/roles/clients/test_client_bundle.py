@@ -34,8 +34,8 @@ from strongbox.roles.clients.client_bundle import (
     create_bundle,
 )
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
-from tests.unit.roles.tls.keystores_support import Files, handshake
-from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster, with_anchor
+from tests.support.pki.tls import CLUSTER, YEAR, build, make_cluster, with_anchor
+from tests.support.roles.tls.keystores import Files, handshake
 
 NOW = datetime.datetime.now(datetime.UTC)
 AUTHORITIES, KEYRING = make_cluster(NOW)

@@ -15,7 +15,7 @@ from strongbox.roles.clients.standalone.client_properties import (
 )
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import examples
-from tests.unit.roles.tls.keystores_support import DATA, java_compiles
+from tests.support.roles.tls.keystores import DATA, java_compiles
 
 pytestmark = pytest.mark.skipif(not java_compiles(), reason="no JDK that runs a .java file")
 

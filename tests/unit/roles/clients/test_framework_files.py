@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.clients.standalone import check_connection
-from tests.unit.cli.client_support import site as site
-from tests.unit.roles.messages.bundles_support import INVENTORY
+from tests.support.cli.client import site as site
+from tests.support.roles.messages.bundles import INVENTORY
 
 SPRING = "client-spring.properties"
 

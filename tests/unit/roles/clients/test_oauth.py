@@ -12,10 +12,10 @@ import pytest
 from strongbox.roles.clients.standalone import oauth
 from strongbox.roles.clients.standalone.oauth import ClientSetupError, decode_jwt_claims
 from strongbox.roles.clients.standalone.oidc_login import UserLoginSession
-from tests.unit.roles.clients.check_connection_support import change, check
-from tests.unit.roles.clients.oauth_support import PEOPLE, filled_in, log_in, made
-from tests.unit.roles.clients.oauth_support import cluster as cluster
-from tests.unit.roles.clients.oauth_support import provider as provider
+from tests.support.roles.clients.check_connection import change, check
+from tests.support.roles.clients.oauth import PEOPLE, filled_in, log_in, made
+from tests.support.roles.clients.oauth import cluster as cluster
+from tests.support.roles.clients.oauth import provider as provider
 
 
 @pytest.mark.parametrize("name", ["client.properties", "librdkafka.properties"])

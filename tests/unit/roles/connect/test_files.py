@@ -25,8 +25,8 @@ from strongbox.roles.connect.rest_access import (
 )
 from strongbox.roles.connect.restart_safety import find_worker_restart_refusal
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.host_files import properties, written
-from tests.unit.roles.connect.files_support import WORKER, host
+from tests.support.hosts.host_files import properties, written
+from tests.support.roles.connect.files import WORKER, host
 
 
 def configured(of):

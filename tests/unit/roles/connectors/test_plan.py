@@ -25,7 +25,7 @@ from strongbox.roles.connectors.plan import (
     summarize_stack_trace,
 )
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.tls_support import canary
+from tests.support.pki.tls import canary
 
 CONFIG = {"connector.class": "a.Source", "topic": "a"}
 RUNS = TaskStatus(None, "RUNNING", "w1:8083")

@@ -22,10 +22,10 @@ from strongbox.roles.connectors.host.unpack_plugin import install_staged_plugin
 from strongbox.roles.connectors.missing_kafka_classes import find_missing_kafka_classes
 from strongbox.roles.connectors.plugins import PluginArchive
 from tests.support.hosts.call_replies import call_locally
+from tests.support.hosts.host_files import written
 from tests.support.releases.installed_package import PROJECT
-from tests.unit.host_files import written
-from tests.unit.roles.connect.files_support import host
-from tests.unit.roles.connectors.plugins_support import (
+from tests.support.roles.connect.files import host
+from tests.support.roles.connectors.plugins import (
     JAR,
     KAFKA,
     MOVED,

@@ -16,9 +16,9 @@ from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.connectors.host.retrying_rest_client import read_stored_secrets
 from strongbox.roles.connectors.settings import CLIENT_OVERRIDES
 from strongbox.wiring.connectors import load_connector_offsets
-from tests.unit.roles.access.settings_support import cluster
-from tests.unit.roles.connectors.settings_support import SHOP, declared, load
-from tests.unit.tls_support import canary
+from tests.support.pki.tls import canary
+from tests.support.roles.access.settings import cluster
+from tests.support.roles.connectors.settings import SHOP, declared, load
 
 MIRRORS = {"a": {"bundle": "a", "topics": ["orders"]}}
 WORKERS = WorkerContext(

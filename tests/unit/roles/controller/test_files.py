@@ -17,8 +17,8 @@ from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperA
 from strongbox.services.java_service import UnitGuard
 from strongbox.wiring.controller_inputs import _inherited_broker_settings
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.host_files import properties as parsed
-from tests.unit.roles.controller.files_support import (
+from tests.support.hosts.host_files import properties as parsed
+from tests.support.roles.controller.files import (
     SERVERS,
     host,
     in_kraft,
@@ -26,8 +26,8 @@ from tests.unit.roles.controller.files_support import (
     settings,
     text,
 )
-from tests.unit.roles.kafka.files_support import host as broker
-from tests.unit.roles.kafka.files_support import shown
+from tests.support.roles.kafka.files import host as broker
+from tests.support.roles.kafka.files import shown
 
 
 def test_controller_has_a_single_listener_that_requires_mutual_tls_1_3():

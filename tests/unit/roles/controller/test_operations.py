@@ -22,8 +22,8 @@ from strongbox.services.lifecycle import (
     restart_if_outdated,
 )
 from tests.support.hosts.call_replies import answer
-from tests.unit.roles.controller.files_support import COMMON, host
-from tests.unit.roles.kafka.operations_support import NAMES, Run
+from tests.support.roles.controller.files import COMMON, host
+from tests.support.roles.kafka.operations import NAMES, Run
 
 STORES = "f" * 64
 CONTROLLERS = {

@@ -1,7 +1,7 @@
 import pytest
 
 from tests.support.aws.simulated import SimulatedAws
-from tests.unit.roles.ebs.simulated_host import SimulatedHost
+from tests.support.roles.ebs.simulated_host import SimulatedHost
 
 
 @pytest.fixture

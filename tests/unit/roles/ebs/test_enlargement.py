@@ -8,7 +8,7 @@ from strongbox.roles.ebs.aws_resource_types import nvme_serial
 from strongbox.roles.ebs.plan import EbsRefusedError
 from strongbox.roles.ebs.settings import EbsVolume
 from tests.support.aws.simulated import SimulatedAws, printed_policy
-from tests.unit.roles.ebs.simulated_host import SimulatedHost
+from tests.support.roles.ebs.simulated_host import SimulatedHost
 
 
 def provision(broker):

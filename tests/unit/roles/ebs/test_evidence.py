@@ -15,7 +15,7 @@ from strongbox.workflows.verify.evaluate import evaluate_check
 from strongbox.workflows.verify.role_checks import CHECK_INPUTS
 from tests.support.aws.simulated import printed_policy
 from tests.support.aws.simulated.iam import deny
-from tests.unit.roles.ebs.provisioning_support import launch_cluster, load_inventory
+from tests.support.roles.ebs.provisioning import launch_cluster, load_inventory
 
 
 def become_first_broker(broker):

@@ -31,7 +31,7 @@ from strongbox.roles.ebs.plan import (
 )
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.support.execution.thorough import examples
-from tests.unit.roles.ebs.plan_support import ACCOUNT, ARN, DISK, INSTANCE, ROLE, plan_or_refusal
+from tests.support.roles.ebs.plan import ACCOUNT, ARN, DISK, INSTANCE, ROLE, plan_or_refusal
 
 OTHER_ARN = ARN.replace("1111-1111", "2222-2222")
 PLACE = VolumeRef("payments", "kafka1.test", "main")

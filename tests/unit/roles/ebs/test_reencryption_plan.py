@@ -13,7 +13,7 @@ from strongbox.roles.ebs.reencryption_plan import (
     plan_old_volume_deletion,
     plan_reencryption_steps,
 )
-from tests.unit.roles.ebs.plan_support import ARN, DISK, INSTANCE
+from tests.support.roles.ebs.plan import ARN, DISK, INSTANCE
 
 PLACE = "kafka1/main"
 OLD = replace(

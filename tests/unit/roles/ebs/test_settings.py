@@ -4,7 +4,7 @@ from strongbox.roles.ebs import ec2_host_discovery
 from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import Ec2Instance
 from strongbox.roles.ebs.settings import EbsSettings, problems
-from tests.unit.roles.ebs.plan_support import ARN, DISK, ROLE
+from tests.support.roles.ebs.plan import ARN, DISK, ROLE
 
 GOOD = {
     "ebs_instance": "i-0123456789abcdef0",

@@ -21,7 +21,7 @@ from strongbox.roles.hardening.plan import (
     plan_kernel_hardening,
 )
 from strongbox.roles.hardening.settings import HardeningSettings
-from tests.unit.roles.hardening.plan_support import DEFAULTS, RIGHT
+from tests.support.roles.hardening.plan import DEFAULTS, RIGHT
 
 ENCRYPTED = HardeningSettings(swap="encrypted")
 MAPPING = "CRYPT-PLAIN-swap"

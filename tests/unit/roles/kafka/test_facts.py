@@ -7,10 +7,10 @@ import pytest
 
 from strongbox.pki.keystores import StoreType
 from strongbox.roles.kafka.host import broker_probe
-from tests.unit.roles.kafka import partition_state_support
-from tests.unit.roles.kafka.files_support import file, host
+from tests.support.roles.kafka import partition_state
+from tests.support.roles.kafka.files import file, host
 
-stores = partition_state_support.stores
+stores = partition_state.stores
 
 
 class Machine:
@@ -123,7 +123,7 @@ def test_metadata_mode_is_detected_from_server_properties(machine, lines, has_qu
 @pytest.mark.parametrize("stores", [StoreType.PEM, StoreType.PKCS12], indirect=True)
 def test_responsiveness_probe_accepts_any_broker_certificate(stores):
     asked = stores.internal.keystore, stores.internal.password
-    with partition_state_support.broker(stores, {}) as port:
+    with partition_state.broker(stores, {}) as port:
         assert broker_probe.query_running_broker("127.0.0.1", port, *asked, "")[0]
     assert not broker_probe.query_running_broker("127.0.0.1", port, *asked, "")[0]
     assert broker_probe.query_running_broker("127.0.0.1", port, "/none", "", "")[0], (

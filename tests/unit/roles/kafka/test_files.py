@@ -17,8 +17,8 @@ from strongbox.roles.kafka.files import expected_start_digests, render_broker_fi
 from strongbox.roles.kafka.layout import BrokerLayout
 from strongbox.roles.kafka.shell_commands import list_checked_listeners
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
-from tests.unit import host_files
-from tests.unit.roles.kafka.files_support import (
+from tests.support.hosts import host_files
+from tests.support.roles.kafka.files import (
     COMMON,
     COMPANY,
     PEM,
@@ -28,7 +28,7 @@ from tests.unit.roles.kafka.files_support import (
     properties,
     shown,
 )
-from tests.unit.roles.kafka.settings_support import PROVIDER
+from tests.support.roles.kafka.settings import PROVIDER
 
 CLIENT, INTERNAL = "listener.name.client.ssl.", "listener.name.internal.ssl."
 ZOOKEEPERS = "zk1.example.test:2182,zk2.example.test:2182,zk3.example.test:2182/kafka"

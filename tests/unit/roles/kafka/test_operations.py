@@ -45,7 +45,7 @@ from strongbox.services.lifecycle import (
 )
 from strongbox.services.restart_order import TurnCandidate
 from tests.support.hosts.call_replies import answer, problem
-from tests.unit.roles.kafka.operations_support import (
+from tests.support.roles.kafka.operations import (
     ASKED,
     NAMES,
     STORES,

@@ -39,13 +39,14 @@ from strongbox.services.broker_controller_common import QuorumAccess
 from tests.support.execution.speed import nobody
 from tests.support.execution.thorough import examples
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.protocol.kafka_api_support import (
+from tests.support.pki.tls import CLUSTER, YEAR, make_cluster
+from tests.support.protocol.kafka_api import (
     ACTIVE,
     cluster_answer,
     log_dirs_answer,
     min_isr_answer,
 )
-from tests.unit.roles.kafka.partition_state_support import (
+from tests.support.roles.kafka.partition_state import (
     AUTHORITIES,
     BOTH,
     CLUSTER_OF_TWO,
@@ -56,8 +57,7 @@ from tests.unit.roles.kafka.partition_state_support import (
     broker,
     first_broker,
 )
-from tests.unit.roles.kafka.partition_state_support import stores as stores
-from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+from tests.support.roles.kafka.partition_state import stores as stores
 
 
 def at_once(command):

@@ -7,7 +7,7 @@ from strongbox.roles.kafka import principal_mapping
 from strongbox.roles.kafka.settings import KafkaSettings, problems
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.workflows.verify import verification_inputs
-from tests.unit.roles.kafka.settings_support import LOGIN, MINIMAL, PROVIDER, cluster, load, staff
+from tests.support.roles.kafka.settings import LOGIN, MINIMAL, PROVIDER, cluster, load, staff
 
 SUBJECT = "CN=billing,OU=apps,O=Example Bank"
 

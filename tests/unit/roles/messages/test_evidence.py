@@ -16,8 +16,8 @@ from strongbox.roles.messages.evidence import (
 from strongbox.roles.messages.host.record_sampler import NULL, RecordSample
 from strongbox.workflows.verify.evaluate import evaluate_check
 from strongbox.workflows.verify.model import CheckOutcome
-from tests.unit.roles.messages.bundles_support import ORDERS, site
-from tests.unit.roles.messages.evidence_support import newest
+from tests.support.roles.messages.bundles import ORDERS, site
+from tests.support.roles.messages.evidence import newest
 
 __all__ = ["site"]
 

@@ -14,9 +14,9 @@ from strongbox.roles.messages.offboarding import (
     describe_access_after_revocation,
 )
 from strongbox.roles.messages.vault_setup import message_policy_name, render_message_vault_setup
+from tests.support.key_services.custody import bao as bao
 from tests.support.key_services.vault import as_printed
-from tests.unit.custody_support import bao as bao
-from tests.unit.roles.messages.settings_support import AGE, ARN, ORDERS, load
+from tests.support.roles.messages.settings import AGE, ARN, ORDERS, load
 
 IN_VAULT = ORDERS | {"keys": ["vault:transit/kafka"]}
 

@@ -10,7 +10,7 @@ from strongbox_messages.by_topic import ByTopic
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.messages import files, signing_keys
 from tests.support.execution.thorough import examples
-from tests.unit.roles.messages.settings_support import AGE, ARN, KEYS, NAMES, ORDERS, TOPICS, load
+from tests.support.roles.messages.settings import AGE, ARN, KEYS, NAMES, ORDERS, TOPICS, load
 
 
 @pytest.fixture(scope="module")

@@ -21,8 +21,8 @@ from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
 from strongbox.workflows.verify.evaluate import evaluate_check
 from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome
 from strongbox.workflows.verify.stored_report_reader import CarriedState
-from tests.unit.compliance.crypto_assets_support import report
-from tests.unit.roles.messages.settings_support import ORDERS, load
+from tests.support.roles.messages.settings import ORDERS, load
+from tests.support.verification.crypto_assets import report
 
 HOLDS, FINDING, UNKNOWN = CheckOutcome.HOLDS, CheckOutcome.FINDING, CheckOutcome.UNKNOWN
 REFUSES, ACCEPTS = BrokerRefusals({}, ""), BrokerRefusals({"orders": 3}, "")

@@ -10,7 +10,7 @@ from strongbox.roles.messages.evidence import (
     find_wrongly_encrypted_records,
 )
 from strongbox.roles.messages.settings import MessagesSettings
-from tests.unit.roles.messages.evidence_support import newest
+from tests.support.roles.messages.evidence import newest
 
 # The output of StreamsValues.java, beside it.
 _LINES = (Path(__file__).parents[3] / "data/streams/values.txt").read_text().splitlines()

@@ -18,7 +18,7 @@ from strongbox.roles.moves import admin_client, executor, operations
 from strongbox.roles.moves.admin_client import BrokerRelay, LeftoverThrottles, RelayHost
 from strongbox.roles.moves.plan import TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement, MoveAssessment
-from tests.unit.protocol.kafka_api_support import (
+from tests.support.protocol.kafka_api import (
     answered,
     cluster_answer,
     log_dirs_answer,

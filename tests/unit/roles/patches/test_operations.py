@@ -15,7 +15,7 @@ from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.services.restart_batches import ReplicaPlacement
 from strongbox.services.restart_order import TurnCandidate
 from tests.support.hosts.call_replies import answer
-from tests.unit.roles.kafka.operations_support import NAMES, Run
+from tests.support.roles.kafka.operations import NAMES, Run
 
 QUIET = {"kernel": "", "stale": False}
 CURRENT = {**QUIET, "packages": [], "java": False, "problem": ""}

@@ -23,9 +23,9 @@ from strongbox.roles.redaction.rules import (
 )
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import examples
-from tests.unit.roles.redaction.lines_support import MASKED, UNCHANGED
-from tests.unit.roles.redaction.patterns_support import make_pattern, vary
-from tests.unit.roles.tls.keystores_support import java_compiles
+from tests.support.roles.redaction.lines import MASKED, UNCHANGED
+from tests.support.roles.redaction.patterns import make_pattern, vary
+from tests.support.roles.tls.keystores import java_compiles
 
 DATA = Path(__file__).resolve().parents[3] / "data"
 RULES = load_redaction_rules()

@@ -12,7 +12,7 @@ from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.facts import PortHandshake
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from tests.support.pki import signing_ca
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_authority, make_cluster
+from tests.support.pki.tls import CLUSTER, NOW, YEAR, make_authority, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
 ISSUER = AUTHORITIES.generations[CaName.CLUSTER][0]

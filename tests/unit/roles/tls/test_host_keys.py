@@ -15,7 +15,7 @@ from strongbox.pki.csr_validation import UndeclaredCsrError, read_csr_public_key
 from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.host.openssl_calls import create_keys
 from tests.support.hosts.call_replies import call_locally
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
+from tests.support.pki.tls import CLUSTER, NOW, YEAR, make_cluster
 
 CAS, KEYRING = make_cluster()
 SPEC = certificate_profiles.client(CLUSTER, "orders")

@@ -10,7 +10,7 @@ from strongbox.pki.private_keys import KeyType
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
 from strongbox.roles.tls.outdated_folder import keep_deployed_settings
 from tests.support.pki.signing_ca import DAY
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
+from tests.support.pki.tls import CLUSTER, NOW, YEAR, make_cluster
 
 DECLARED = replace(broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=KeyType("rsa-3072"))
 DEPLOYED = broker_internal(CLUSTER, "kafka1", ["10.0.0.2", "::2"])

@@ -24,7 +24,7 @@ from strongbox.roles.tls.keystore_diff import (
 from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
 from tests.support.execution.thorough import examples
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, build, make_authority, make_key
+from tests.support.pki.tls import CLUSTER, NOW, YEAR, build, make_authority, make_key
 
 DAY = datetime.timedelta(days=1)
 FIRST, FIRST_KEY = make_authority(CaName.CLUSTER, 1)

@@ -24,8 +24,8 @@ from strongbox.roles.tls.revocation_plan import (
     withhold_unenforced_crls,
 )
 from tests.support.pki.crls import DAY, NOW, CrlIssuer
-from tests.unit.roles.kafka.operations_support import NAMES, Run
-from tests.unit.tls_support import CLUSTER, make_cluster
+from tests.support.pki.tls import CLUSTER, make_cluster
+from tests.support.roles.kafka.operations import NAMES, Run
 
 CA = CrlIssuer()
 FIRST, SECOND = (RevocationEntry("CN=orders,OU=clients,O=pay", it) for it in ("a1", "b2"))

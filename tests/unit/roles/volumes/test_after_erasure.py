@@ -9,8 +9,8 @@ from strongbox.roles.volumes import files
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedVolumes
 from strongbox.roles.volumes.keys import after_erasure
 from strongbox.roles.volumes.settings import VolumesSettings
-from tests.unit.roles.volumes.operations_support import Run
-from tests.unit.volumes_support import EMPTY
+from tests.support.disks.volumes import EMPTY
+from tests.support.roles.volumes.operations import Run
 
 LAYOUT = {
     name: {"device": f"/dev/disk/by-id/{name}", "min_gib": 9, "max_gib": 11}

@@ -17,10 +17,10 @@ from strongbox.roles.volumes.keys.erasure_record import build_unfinished_record
 from strongbox.roles.volumes.keys.header_authentication import get_header_list
 from strongbox.roles.volumes.luks2_header import HeaderCopy
 from strongbox.roles.volumes.names import luks_uuid
-from tests.unit.roles.volumes.keys_executor_support import run
-from tests.unit.roles.volumes.operations_support import SETTINGS, Run
-from tests.unit.simulated_volume import SimulatedVolume
-from tests.unit.volumes_support import EMPTY, FOREIGN_UUID, METADATA
+from tests.support.disks.simulated_volume import SimulatedVolume
+from tests.support.disks.volumes import EMPTY, FOREIGN_UUID, METADATA
+from tests.support.roles.volumes.keys_executor import run
+from tests.support.roles.volumes.operations import SETTINGS, Run
 
 UUID = luks_uuid("payments", "zk1", "main")
 OTHER_METADATA = METADATA | {"digests": {"0": METADATA["digests"]["0"] | {"digest": "BBBB"}}}

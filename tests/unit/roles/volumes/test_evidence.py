@@ -12,7 +12,7 @@ from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes import evidence
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.recovery_drill import find_overdue_drills
-from tests.unit.simulated_volume import SimulatedVolume
+from tests.support.disks.simulated_volume import SimulatedVolume
 
 KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("new", "old"))
 

@@ -8,7 +8,7 @@ from strongbox.roles.volumes.growth import Layer, list_size_mismatches, plan_gro
 from strongbox.roles.volumes.luks2_header import HeaderCopy
 from strongbox.roles.volumes.plan import make_unfinished_volume_label, needs_unlocking, plan_volume
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
-from tests.unit.volumes_support import (
+from tests.support.disks.volumes import (
     CLOSED,
     EBS,
     EBS_VOLUME,

@@ -17,7 +17,7 @@ from strongbox.roles.volumes.host.block_device import (
     inspect_mount_point,
 )
 from strongbox.roles.volumes.host.luks_keyslots import require_key_opens
-from tests.unit.volumes_support import METADATA
+from tests.support.disks.volumes import METADATA
 
 
 def test_mount_point_is_classified_as_absent_empty_full_file_link_or_mounted(tmp_path):

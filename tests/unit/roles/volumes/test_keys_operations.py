@@ -24,10 +24,8 @@ from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.roles.volumes.token import Purpose, Token
-from tests.unit.roles.volumes.keys_executor_support import in_memory, run
-from tests.unit.roles.volumes.operations_support import SETTINGS, Run
-from tests.unit.simulated_volume import SimulatedVolume
-from tests.unit.volumes_support import (
+from tests.support.disks.simulated_volume import SimulatedVolume
+from tests.support.disks.volumes import (
     CLOSED,
     EMPTY,
     FOREIGN_UUID,
@@ -37,6 +35,8 @@ from tests.unit.volumes_support import (
     TOKEN,
     with_luks,
 )
+from tests.support.roles.volumes.keys_executor import in_memory, run
+from tests.support.roles.volumes.operations import SETTINGS, Run
 
 XFS = replace(EMPTY, blkid=0, type="xfs", signatures=("0x0 xfs",))
 LVM = replace(EMPTY, blkid=0, type="LVM2_member", signatures=("0x218 LVM2_member",))

@@ -5,7 +5,7 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys.plan import KeyChange, KeyGoal, plan_next_key_step
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
-from tests.unit.volumes_support import TOKEN
+from tests.support.disks.volumes import TOKEN
 
 RECOVERY = Token(slot=1, epoch=1, purpose=Purpose.RECOVERY, id=1)
 

@@ -9,10 +9,10 @@ import pytest
 from strongbox.engine.approval import compute_token
 from strongbox.roles.volumes.keys import operations, snapshot_restore
 from strongbox.roles.volumes.token import Purpose
-from tests.unit.roles.volumes.keys_executor_support import in_memory, run
-from tests.unit.roles.volumes.operations_support import SETTINGS, Run
-from tests.unit.simulated_volume import SimulatedVolume
-from tests.unit.volumes_support import CLOSED
+from tests.support.disks.simulated_volume import SimulatedVolume
+from tests.support.disks.volumes import CLOSED
+from tests.support.roles.volumes.keys_executor import in_memory, run
+from tests.support.roles.volumes.operations import SETTINGS, Run
 
 
 @pytest.fixture

@@ -23,7 +23,8 @@ from strongbox.roles.volumes.operations import (
 )
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import Token
-from tests.unit.roles.volumes.operations_support import (
+from tests.support.disks.volumes import CLOSED, EMPTY, MOUNTED, SERIAL
+from tests.support.roles.volumes.operations import (
     NAME,
     SETTINGS,
     WRAPPED,
@@ -31,7 +32,6 @@ from tests.unit.roles.volumes.operations_support import (
     Run,
     host_reply,
 )
-from tests.unit.volumes_support import CLOSED, EMPTY, MOUNTED, SERIAL
 
 UUID = luks_uuid("payments", "kafka1.example", "main")
 CONTEXT = KeyContext("payments", "kafka1.example", "main", "volume")

@@ -33,9 +33,7 @@ from strongbox.roles.volumes.plan import (
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
-from tests.support.execution.thorough import examples
-from tests.unit.roles.volumes.plan_support import EBS_EMPTY, EBS_READY
-from tests.unit.volumes_support import (
+from tests.support.disks.volumes import (
     CLOSED,
     CONFIRMED,
     DEVICE,
@@ -57,6 +55,8 @@ from tests.unit.volumes_support import (
     after,
     with_luks,
 )
+from tests.support.execution.thorough import examples
+from tests.support.roles.volumes.plan import EBS_EMPTY, EBS_READY
 
 VERIFIED = frozenset({EBS})
 SETUP = [

@@ -13,8 +13,8 @@ from strongbox.roles.volumes.host.luks_keyslots import ReencryptionState
 from strongbox.roles.volumes.keys import losses, missing_backups, reencrypt, reencryption_wait
 from strongbox.roles.volumes.keys.header_restore import recover_luks_header
 from strongbox.roles.volumes.scripts import ScriptError
-from tests.unit.roles.volumes.keys_executor_support import in_memory, run
-from tests.unit.simulated_volume import Killed, SimulatedVolume
+from tests.support.disks.simulated_volume import Killed, SimulatedVolume
+from tests.support.roles.volumes.keys_executor import in_memory, run
 
 
 class _ReencryptableVolume(SimulatedVolume):

@@ -6,8 +6,8 @@ from strongbox.roles.zookeeper.files import (
     four_letter_command,
     render_zookeeper_files,
 )
-from tests.unit.host_files import properties, written
-from tests.unit.roles.zookeeper.files_support import PEM, PKCS12, host
+from tests.support.hosts.host_files import properties, written
+from tests.support.roles.zookeeper.files import PEM, PKCS12, host
 
 
 def config(of, name="zoo.cfg"):

@@ -16,9 +16,9 @@ from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.services import lifecycle
 from strongbox.services.lifecycle import ensure_keystores_loaded
 from tests.support.hosts.call_replies import answer
-from tests.unit.roles.kafka.operations_support import NAMES, Run
-from tests.unit.roles.zookeeper.files_support import COMMON, host
-from tests.unit.roles.zookeeper.restart_safety_support import FOLLOWER_ANSWER, LEADER_ANSWER
+from tests.support.roles.kafka.operations import NAMES, Run
+from tests.support.roles.zookeeper.files import COMMON, host
+from tests.support.roles.zookeeper.restart_safety import FOLLOWER_ANSWER, LEADER_ANSWER
 
 ENSEMBLE = {
     name: replace(

@@ -19,7 +19,7 @@ from strongbox.roles.zookeeper.restart_safety import (
     parse_server_state,
     select_zookeepers_to_start_last,
 )
-from tests.unit.roles.zookeeper.restart_safety_support import FOLLOWER_ANSWER, LEADER_ANSWER
+from tests.support.roles.zookeeper.restart_safety import FOLLOWER_ANSWER, LEADER_ANSWER
 
 LEADER = ServerState(ServerMode.LEADER, synced=True, synced_followers=2, quorum_size=3)
 FOLLOWER = ServerState(ServerMode.FOLLOWER, synced=True)

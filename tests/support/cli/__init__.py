@@ -1,0 +1,1 @@
+"""Folders, clients and help texts for tests of the command line."""

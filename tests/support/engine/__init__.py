@@ -1,0 +1,1 @@
+"""Host functions, settings and caches for tests of the engine."""

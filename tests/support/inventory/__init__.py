@@ -1,0 +1,1 @@
+"""Declarations for tests of the inventory."""

@@ -1,0 +1,1 @@
+"""Simulated Vagrant machines."""

@@ -1,0 +1,1 @@
+"""Real servers, disks and clients on this machine, for tests/machine."""

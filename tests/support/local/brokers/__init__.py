@@ -1,0 +1,1 @@
+"""The two brokers that tests/machine/brokers share."""

@@ -1,0 +1,1 @@
+"""Encoded replies of Kafka."""

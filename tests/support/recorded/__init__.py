@@ -1,0 +1,1 @@
+"""Recorded hosts and their replies, for tests/fake."""

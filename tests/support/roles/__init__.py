@@ -1,0 +1,1 @@
+"""Inputs and simulated state of each role."""

@@ -1,0 +1,1 @@
+"""Inventories for tests of the connection to hosts."""

@@ -1,0 +1,1 @@
+"""The cluster of a scenario, and steps that several scenarios share."""

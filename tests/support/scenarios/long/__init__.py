@@ -1,0 +1,1 @@
+"""Steps and clients of the long scenarios."""

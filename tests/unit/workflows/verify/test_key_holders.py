@@ -1,0 +1,125 @@
+"""The report's table "Who can read this?", and the names of age recipients."""
+
+import json
+import re
+
+import pytest
+from pyrage import x25519
+
+from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.custody.crypto_assets import list_wrapping_keys
+from strongbox.custody.settings import CustodySettings
+from strongbox.engine.settings import SettingsError
+from strongbox.wiring import get_host_context
+from tests.support.key_services.custody import bao as bao
+from tests.support.key_services.vault import ROOT
+from tests.support.roles.messages.bundles import ORDERS
+from tests.support.roles.messages.bundles import site as site
+from tests.support.verification.crypto_assets import report
+
+IDENTITY = x25519.Identity.generate()
+ANNA, SAFE = str(IDENTITY.to_public()), str(x25519.Identity.generate().to_public())
+
+
+def verify(site, **settings):
+    site.write(**{"messages_topics": {"orders": ORDERS}} | settings)
+    list_wrapping_keys.cache_clear()
+    return report(get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets)
+
+
+def list_access(verified):
+    return {it["name"]: it["access"] for it in json.loads(verified.as_json())["inventory"]["data"]}
+
+
+def find_table(verified):
+    return re.search(r"(?s)</header>\s*<h2>Who can read.*?</table>", verified.as_html(""))[0]
+
+
+def test_each_kind_of_data_has_its_keys_and_named_holders(site):
+    verified = verify(
+        site,
+        custody_recipients={"Anna Berg": ANNA, "safe": SAFE},
+        messages_age_recipients={"orders": {"billing": SAFE}},
+        messages_topics={"orders": ORDERS, "bills": ORDERS, "cards": ORDERS | {"readers": []}},
+        access_acls={"audit": {"consumes": ["logs"]}, "till": {"produces": ["logs"]}},
+    )
+    access = list_access(verified)
+    assert access["Topics orders, bills"] == {
+        "readers": ["billing"], "writers": ["payments"], "key holders": ["billing"],
+        "for older records": ["whoever was a recipient when they were written"],
+    }  # fmt: skip
+    assert access["Topic cards"]["readers"] == []
+    assert access["Topics without message encryption"]["readers of one or more"] == ["audit"]
+    assert {*access["Data volumes"]["key holders"]} == {"Anna Berg", "safe"}
+    table = find_table(verified)
+    assert "CA cluster g1" in table and "evidence_key_dates has no date for it" in table
+    # An identity that has two uses is listed for each with that use alone.
+    assert table.count(f"wrapping key {SAFE}") == 1
+    assert table.count(f"message key age:orders for {SAFE}") == 2
+    assert verified.as_html("").count(f"wrapping key {ANNA}<div") == 1
+
+
+def test_topic_that_may_get_plaintext_is_not_listed_as_for_its_readers_alone(site):
+    topics = {
+        "orders": ORDERS,
+        "bills": ORDERS | {"clear_until": "9999-12-31"},
+        "cards": ORDERS | {"clear_until": "2020-01-01"},
+    }
+    access = list_access(verify(site, messages_topics=topics))
+    assert "also" not in access["Topics orders, cards"]
+    assert "whoever can read the disks" in access["Topic bills"]["also"][0]
+
+
+def test_plain_lists_and_unencrypted_disks_are_shown_as_such(site):
+    access = list_access(verify(site, volumes_unencrypted=True, volumes_layout={}))
+    (recipient,) = site.settings["messages_age_recipients"]["orders"]
+    assert access["Topic orders"]["key holders"] == [f"the unnamed holder of {recipient}"]
+    assert access["Unencrypted disks"]["hosts"] == ["kafka1"] and "Data volumes" not in access
+
+
+def test_message_key_in_vault_is_dated_without_a_cryptoperiod(site, bao, monkeypatch):
+    monkeypatch.setenv("HOME", str(site.folder))
+    settings = {
+        "messages_vault_address": bao.address,
+        "messages_vault_ca_file": str(bao.ca),
+        "messages_vault_token_file": "/etc/token",
+        "messages_topics": {
+            name: ORDERS | {"keys": [f"vault:transit/{name}"]} for name in ("kafka", "other")
+        },
+    }
+    table = find_table(verify(site, **settings))
+    assert "there is no Vault token in" in table and "not asked, as its service gave no" in table
+    (site.folder / ".vault-token").touch(0o600)
+    (site.folder / ".vault-token").write_text(ROOT)
+    keys = {it.id: it for it, _ in verify(site, **settings).inventory.entries}
+    assert keys["transit/kafka"].created == today_utc()
+
+
+def test_names_change_no_key_and_are_shown_and_kept_by_custody(site, monkeypatch):
+    named, plain = (
+        CustodySettings.load({"custody_recipients": value}).create_key_wrapper()
+        for value in ({"safe": SAFE, "anna": ANNA}, [ANNA, SAFE])
+    )
+    assert (named.describe(), named.recipients_digest) == (
+        plain.describe(),
+        plain.recipients_digest,
+    )
+    site.write(custody_recipients={"anna": ANNA})
+    assert f"  anna: {ANNA}\n" in site.run("custody", "show", "-i", "cluster.py").output
+    shown = site.run("custody", "show", "-i", "cluster.py", "--json").stdout
+    assert json.loads(shown)["holders"] == {"anna": ANNA}
+    monkeypatch.setattr("strongbox.cli.custody.read_cluster", site.cluster)
+    printed = site.run("custody", "init", "-i", "cluster.py", "--identity", "ben.age").output
+    assert f'custody_recipients = {{"anna": "{ANNA}", "holder 2": "age1' in printed
+
+
+@pytest.mark.parametrize(
+    "value",
+    [{ANNA: "anna"}, {"anna": [ANNA]}, {"": ANNA}, {"a\nb": ANNA}, {1: ANNA}, {"anna": "age1"},
+     {"anna": str(IDENTITY)}, {str(IDENTITY): ANNA}, {str(IDENTITY)[:60]: ANNA}],
+    ids=range(9),
+)  # fmt: skip
+def test_bad_entry_is_refused_in_one_line_without_being_shown(value):
+    with pytest.raises(SettingsError, match=r"^custody_recipients: [^\n]*$") as raised:
+        CustodySettings.load({"custody_recipients": value})
+    assert str(IDENTITY)[16:50] not in str(raised.value)
