@@ -65,7 +65,7 @@ _SECTIONS = {
         ListedCommand("settings", "reference_commands:settings",
                       "List or search the settings of inventories and group_data."),
         ListedCommand("checks", "reference_commands:checks",
-                      "List or search the checks of deploys/verify.py."),
+                      "List or search the checks of a verification."),
         ListedCommand("refusals", "reference_commands:refusals",
                       "List or search the reasons why a disk is refused."),
         ListedCommand("completion", "completion:completion",

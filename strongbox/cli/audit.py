@@ -314,7 +314,7 @@ def _describe_covered_period(
 def _format_no_events_warning(host: str, folder: str) -> str:
     return (
         f"{host}: {folder} has no audit events: check that the host's volumes are open, and that "
-        "deploys/site.py has run"
+        "`strongbox run site` has run"
     )
 
 
@@ -335,8 +335,8 @@ def _print_warning(line: str) -> None:
 @click.option(
     "--against",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Compare the end of each chain with the checkpoints in this file: one that "
-    "--save wrote, or a report.json of deploys/verify.py.",
+    help="Compare the end of each chain with the checkpoints in this file: one that --save wrote, "
+    "or a report.json of `strongbox run verify`.",
 )
 @click.option(
     "--save",

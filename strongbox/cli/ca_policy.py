@@ -30,8 +30,9 @@ def ca_policy(inventory: str) -> None:
     click.echo(get_key_service_client(service).policy(cluster.name))
     if service.aws_kms:  # JSON has no comments
         echo_advice(
-            "Create each of these with `aws iam create-policy --policy-name NAME --policy-document "
-            "JSON`. Attach -sign to the renewal timer's role, -read to the role that runs "
-            "deploys/verify.py, and both -sign and -create for `strongbox ca init` and rotate=ca.",
+            "Create each of these with `aws iam create-policy --policy-name NAME "
+            "--policy-document JSON`. Attach -sign to the renewal timer's role, -read to the role "
+            "that runs `strongbox run verify`, and both -sign and -create for `strongbox ca init` "
+            "and rotate=ca.",
             err=True,
         )

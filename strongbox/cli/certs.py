@@ -14,10 +14,12 @@ from strongbox.cli.command_group import (
     EXIT_OK,
     EXIT_UNKNOWN,
     CliError,
-    replace_inventory_placeholder,
 )
 from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.suggested_commands import (
+    rewrite_commands,
+)
 
 
 @click.command(cls=InventoryFirstCommand)
@@ -91,10 +93,10 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
         )
         console.print(expiry_formats.build_certificate_table(overview))
         for line in expiry_formats.format_certificates_in_use(overview):
-            console.print(replace_inventory_placeholder(line))
+            console.print(rewrite_commands(line))
         for remedy in expiry_formats.list_certificate_fixes(overview):
-            console.print(f"to do: {replace_inventory_placeholder(remedy)}")
+            console.print(f"to do: {rewrite_commands(remedy)}")
     for host, reason in overview.unknown.items():
         line = f"strongbox: could not check certificates: {host}: {reason}"
-        click.echo(replace_inventory_placeholder(line), err=True)
+        click.echo(rewrite_commands(line), err=True)
     sys.exit(code)

@@ -503,7 +503,7 @@ def _resolve_sasl_credentials(
     if name not in settings.users:
         raise CliError(
             f"{name} is not in kafka_users, so {listener} would refuse it: declare it there, then "
-            "run deploys/site.py"
+            "run `strongbox run site`"
         )
     user = settings.users[name]
     mechanism = mechanism or next(
@@ -531,7 +531,7 @@ def _uses_external_certificate(cluster: Cluster, name: str, listener: str) -> bo
     if applications is not None and name not in applications:
         raise CliError(
             f"{name} is not among the applications of {listener} in kafka_listeners, so it would "
-            "be refused: declare it there, then run deploys/site.py"
+            "be refused: declare it there, then run `strongbox run site`"
         )
     return applications is not None
 
@@ -603,6 +603,9 @@ def _describe_remaining_access(
     if identity.listener in external_listeners:
         return (
             "It can authenticate until it is removed from the applications of "
-            f"{identity.listener} in kafka_listeners, and deploys/site.py runs"
+            f"{identity.listener} in kafka_listeners, and `strongbox run site` runs"
         )
-    return "Its password works until the user is removed from kafka_users, and deploys/site.py runs"
+    return (
+        "Its password works until the user is removed from kafka_users, and `strongbox run site` "
+        "runs"
+    )

@@ -20,7 +20,7 @@ from strongbox.cli.client import (
     refuse_operator_with_listener,
     write_bundle,
 )
-from strongbox.cli.command_group import CliError, replace_inventory_placeholder
+from strongbox.cli.command_group import CliError
 from strongbox.cli.common import (
     build_table,
     end_with_next_steps,
@@ -34,6 +34,9 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.suggested_commands import (
+    rewrite_commands,
+)
 from strongbox.operator_io.text import count_with_noun
 from strongbox.pki.cluster_cas import CaKeyring
 from strongbox.pki.issued_client_certs import (
@@ -377,7 +380,7 @@ def _separate_own_keys(
             due = "" if fraction is None else f"{reason}, but it "
             click.echo(
                 f"{name}: {due}keeps its own key: ask for a CSR, and run "
-                f"`{replace_inventory_placeholder(command)}`"
+                f"`{rewrite_commands(command)}`"
             )
     return others, failures
 
@@ -389,7 +392,7 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
     renewable, failures = _separate_own_keys(cluster, issuer, None)
     for item in renewable:
         if item.is_prometheus:
-            command = replace_inventory_placeholder(item.command)
+            command = rewrite_commands(item.command)
             click.echo(f"{item.principal}: is no bundle: renew it with `{command}`")
         elif is_revoked(item):
             click.echo(f"{item.principal}: is revoked, so it is not renewed")
@@ -435,7 +438,7 @@ def _renew_due(
                 selected.append(item)
             else:
                 # Renewing it would end the warnings, although nobody has installed the bundle.
-                command = replace_inventory_placeholder(item.command)
+                command = rewrite_commands(item.command)
                 click.echo(
                     f"{name}: {reason}, but it is not in tls_client_delivery: run `{command}`"
                 )

@@ -14,7 +14,12 @@ from strongbox.cli.command_group import CliError
 from strongbox.cli.common import load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.suggested_commands import CommandForm, use_command_form
+from strongbox.operator_io.suggested_commands import (
+    CommandForm,
+    format_inventory_option,
+    format_run_command,
+    use_command_form,
+)
 
 
 @dataclass(frozen=True)
@@ -52,8 +57,7 @@ class ClusterFolder:
         """Return the command that runs a deploy on this cluster, from the current folder."""
         if self.other:  # `strongbox run` works only in its own folder
             return shlex.join([*self.pyinfra_command, f"deploys/{deploy}.py"])
-        form = CommandForm(self.inventory, is_strongbox=True)
-        return form.rewrite(f"pyinfra INVENTORY deploys/{deploy}.py")
+        return format_run_command(deploy) + format_inventory_option(self.inventory)
 
     @contextmanager
     def entered(self) -> Iterator[None]:

@@ -27,11 +27,6 @@ EXIT_OK, EXIT_UNKNOWN, EXIT_FINDINGS = 0, 1, 2
 INVENTORY_KEY = "strongbox.inventory"
 
 
-def replace_inventory_placeholder(text: str) -> str:
-    """Return a message with its commands in the form of this command line, and its inventory."""
-    return rewrite_commands(text)
-
-
 def echo_advice(message: str, err: bool = False) -> None:
     """Print a message that may suggest a command."""
     click.echo(rewrite_commands(message), err=err)

@@ -11,7 +11,6 @@ import click
 
 from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
 from strongbox.cli.reference_pages import escape_markdown, escape_table_cell
-from strongbox.operator_io.suggested_commands import rewrite_help
 
 _HEAD = """\
 # Commands and deploys
@@ -65,7 +64,7 @@ class HelpEntry:
 
 def list_deploy_help() -> list[HelpEntry]:
     return [
-        HelpEntry(f"deploys/{path.name}", rewrite_help(read_docstring(path), name))
+        HelpEntry(f"deploys/{path.name}", read_docstring(path))
         for name, path in list_packaged_deploys().items()
     ]
 

@@ -61,8 +61,7 @@ def choose_inventory(context: click.Context, given: str | None) -> str:
             )
         (inventory,) = found
     context.meta[INVENTORY_KEY] = shlex.quote(inventory)
-    form = CommandForm(inventory, is_strongbox=True, keeps_data=bool(context.params.get("as_json")))
-    context.find_root().with_resource(use_command_form(form))
+    context.find_root().with_resource(use_command_form(CommandForm(inventory, is_strongbox=True)))
     return inventory
 
 

@@ -32,7 +32,9 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import git
-from strongbox.operator_io.suggested_commands import CommandForm
+from strongbox.operator_io.suggested_commands import (
+    format_inventory_option,
+)
 
 _ACCOUNT = "arn:aws:iam::ACCOUNT:role/"
 
@@ -110,11 +112,11 @@ def init(inventory: str, path: Path) -> None:
     click.echo(f"  custody_identity_file = {json.dumps(str(path))}")
     click.echo(f"  {DATES_SETTING} = {json.dumps(dates | {recipient: str(today_utc())})}")
     if existing_recipients:
-        advice = (
+        option = format_inventory_option(inventory)
+        click.echo(
             "the new identity cannot unwrap existing keys until an existing operator runs "
-            "`strongbox custody rewrap -i INVENTORY` and deploys/rotate_volume_keys.py"
+            f"`strongbox custody rewrap{option}` and `strongbox run rotate-volume-keys{option}`"
         )
-        click.echo(CommandForm(inventory, is_strongbox=True).rewrite(advice))
 
 
 def _format_recipients(existing: age.Recipients, added: str) -> str:

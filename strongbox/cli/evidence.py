@@ -82,8 +82,7 @@ def evidence(
     if not any(report.time.date() >= first for report in reports):
         _warn_of_invalid_reports(root, stored)
         raise CliError(
-            f"{root} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
-            "writes one"
+            f"{root} has no report from {first} to {last}: `strongbox run verify` writes one"
         )
     history = ReportHistory(reports, stored.unread, first, last, renamed=RENAMED_SETTINGS)
     history = _add_commits(history, Path(inventory))
@@ -162,7 +161,7 @@ def _check_signatures(root: Path, stored: ReportArchive, signing: ReportSigning)
     if not stored.reports[-1].signer:
         echo_advice(
             f"strongbox: {root} has no report with a valid signature: if signing was just set up, "
-            "run deploys/verify.py; otherwise restore the reports from your archive",
+            "run `strongbox run verify`; otherwise restore the reports from your archive",
             err=True,
         )
         return False

@@ -18,7 +18,10 @@ from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
-from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
+from strongbox.operator_io.suggested_commands import (
+    format_inventory_option,
+    rewrite_commands,
+)
 from strongbox.pki import issued_client_certs
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.issued_client_certs import RecordedBundleOptions
@@ -200,7 +203,7 @@ def keys(inventory: str, topics: Sequence[str], client: Path | None, as_json: bo
         raise CliError("messages_topics is empty: name a topic, or '*' for all topics")
     client = client or _find_local_bundle(message_settings, names)
     _run_topic_scanner(
-        "messages_key_usage", inventory, client, message_settings, names=names, as_json=as_json
+        "messages.key_usage", inventory, client, message_settings, names=names, as_json=as_json
     )
 
 
@@ -282,7 +285,7 @@ def disable(
             "nothing was disabled. Use separate keys for volumes and messages"
         )
     _run_topic_scanner(
-        "messages_disable_key",
+        "messages.disable_key",
         inventory,
         client,
         cluster.message_encryption_settings,
@@ -308,7 +311,7 @@ def _run_topic_scanner(
 
 
 def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object) -> NoReturn:
-    """Run a module of this package that reads topics in a subprocess, and exit with its exit code.
+    """Run a module of `workflows` that reads topics in a subprocess, and exit with its exit code.
 
     :param files: the files that the module needs, each with a hint on how to create it.
     :param asked: keyword arguments for the module, passed as JSON on standard input.
@@ -316,7 +319,7 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
     problems = [f"{file} is missing: {fix}" for file, fix in files.items() if not file.exists()]
     if problems:
         raise CliError("\n".join(problems))
-    argv = [sys.executable, "-m", f"strongbox.cli.{module}"]
+    argv = [sys.executable, "-m", f"strongbox.workflows.{module}"]
     python_path = os.pathsep.join(filter(None, [str(_LIBRARIES), os.getenv("PYTHONPATH")]))
     environment = os.environ | {"PYTHONPATH": python_path}
     sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True, env=environment).returncode)
@@ -332,8 +335,7 @@ def list_signing_key_setup_steps(
     """
 
     def replace_step(name: str) -> str:
-        form = CommandForm(inventory, is_strongbox=True)
-        command = form.rewrite(f"strongbox messages settings -i INVENTORY {name}")
+        command = f"strongbox messages settings{format_inventory_option(inventory)} {name}"
         return f"replace {MESSAGES} of {name} with the output of `{command}`"
 
     name = application.name

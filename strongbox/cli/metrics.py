@@ -75,7 +75,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
     if not hosts:
         raise CliError(
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
-            "deploys/site.py"
+            "`strongbox run site`"
         )
 
     previous = _find_record(issuer)
@@ -179,7 +179,7 @@ def _print_next_steps(
     if is_server_name_new:
         echo_advice(
             "  Each scrape job checks its host's server_name. After an upgrade of strongbox, run "
-            "deploys/site.py before Prometheus loads them: see `strongbox help metrics`"
+            "`strongbox run site` before Prometheus loads them: see `strongbox help metrics`"
         )
     click.echo(f"  prometheus --config.file={shlex.quote(f'{target_dir}/prometheus.yml')}")
     click.echo("  Grafana: Dashboards, New, Import, dashboard.json")

@@ -282,13 +282,13 @@ def _run_mirror_progress_and_exit(
     resume: bool,
     as_json: bool,
 ) -> NoReturn:
-    """Run `mirror_progress` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
+    """Run `mirror.progress` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
     code.
     """
     topics = {cluster.name: [*cluster.access_settings.topics] for cluster in clusters}
     files = {name: out / name / _NAME / client_bundle.LIBRDKAFKA for name in topics}
     run_module_and_exit(
-        "mirror_progress",
+        "mirror.progress",
         dict.fromkeys(files.values(), "run the same command without --lag and --resume"),
         sides=[(name, str(file)) for name, file in files.items()],
         topics=topics,

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 
 from strongbox.cli.setting_rows import SettingRow, list_role_settings
 from strongbox.inventory.cluster import ROLES
-from strongbox.operator_io.suggested_commands import rewrite_help
 from strongbox.roles.volumes.plan import CONFIRMABLE
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.workflows.verify.verification_inputs import list_all_checks
@@ -79,7 +78,7 @@ def _render_settings_table(kind: str, found: Sequence[SettingRow]) -> Iterator[s
     yield f"\n| {kind} | Type | Default | Description |\n|---|---|---|---|\n"
     for row in found:
         name = row.key.rpartition(".")[2]
-        default, meaning = map(escape_table_cell, (row.default, rewrite_help(row.meaning)))
+        default, meaning = map(escape_table_cell, (row.default, row.help))
         yield f"| `{name}` | {row.kind} | {default} | {meaning} |\n"
     for row in found:
         if row.nested:
@@ -161,7 +160,6 @@ def list_disk_refusal_reasons() -> list[tuple[VolumeRefusalReason, str, str]]:
 def render_disk_refusals_page() -> str:
     confirmable, others = [], []
     for reason, problem, remedy in list_disk_refusal_reasons():
-        remedy = rewrite_help(remedy)
         if reason in CONFIRMABLE:
             line = f"- {problem}{remedy and f': {remedy}'}"
             confirmable.append(textwrap.fill(line, 100, subsequent_indent="    ") + "\n")

@@ -6,9 +6,12 @@ from collections.abc import Sequence
 
 import click
 
-from strongbox.cli.command_group import CliError, replace_inventory_placeholder
+from strongbox.cli.command_group import CliError
 from strongbox.cli.common import inventory_option
 from strongbox.engine.settings import OPERATOR_SUFFIX
+from strongbox.operator_io.suggested_commands import (
+    rewrite_commands,
+)
 from strongbox.pki.issued_client_certs import skipping_damaged_records
 
 
@@ -93,7 +96,7 @@ def revoke(
         if lift:
             raise CliError(
                 "a certificate's revocation cannot be lifted: declare the host or connector, and "
-                "deploys/site.py issues new ones"
+                "`strongbox run site` issues new ones"
             )
         if operator or serial or (host and connector):
             raise CliError(
@@ -111,7 +114,7 @@ def revoke(
             dry=dry,
             skip_hosts=skipped,
         ):
-            click.echo(replace_inventory_placeholder(line))
+            click.echo(rewrite_commands(line))
         return
     if force:
         raise CliError("--force applies to a host or connector: add --host or --connector")
@@ -137,7 +140,7 @@ def revoke(
         dry=dry,
         skip_hosts=skipped,
     ):
-        click.echo(replace_inventory_placeholder(line))
+        click.echo(rewrite_commands(line))
 
 
 def _warn(text: str) -> None:
@@ -179,7 +182,7 @@ def _block_or_unblock_name(
     if not dry:
         click.echo("commit ca/ and ca-trust/, which has the revocation list")
     for line in done.still_held:
-        click.echo(replace_inventory_placeholder(line))
+        click.echo(rewrite_commands(line))
     click.echo("next, to give its owner new credentials:")
     for line in principals.list_credential_reissue_steps(done):
-        click.echo(f"  {replace_inventory_placeholder(line)}")
+        click.echo(f"  {rewrite_commands(line)}")

@@ -30,7 +30,6 @@ from strongbox.operator_io.suggested_commands import (
     encode_data_value,
     format_flag,
     has_flag,
-    rewrite_help,
 )
 from strongbox.operator_io.text import escape_controls
 from strongbox.runtime.host_selection import split_patterns
@@ -171,7 +170,7 @@ def _build_command(name: str) -> click.Command:
             option.hidden = name in _REFUSED_BY.get(option.opts[0], ())
     if name in ARGUMENTS:
         parameters.append(click.Argument(["target"], required=False, metavar="[HOST[/UNIT]]"))
-    text = re.sub(r"(?m)^(?=Examples?:$)", "\b\n", rewrite_help(_read_help(name), name))
+    text = re.sub(r"(?m)^(?=Examples?:$)", "\b\n", _read_help(name))
     callback = partial(_run_pyinfra, name, settings)
     return inventory_option(_DeployCommand(name, callback=callback, params=parameters, help=text))
 
@@ -180,8 +179,8 @@ def _build_setting_option(row: SettingRow, deploy: str) -> click.Option:
     """Return a setting's option. Its value is None or empty unless it is given."""
     flag = format_flag(row.key)
     text = re.sub(r" ?For one run[^:]*: --data \S+", "", row.meaning)
-    text = text.replace(f"deploys/{deploy.replace('-', '_')}.py", "the deploy")
-    text = rewrite_help(text, deploy)
+    text = text.replace(f"`strongbox run {deploy}`", "the deploy")
+    text = re.sub(r"\b[a-z]+(_[a-z]+)+\b", partial(_name_as_option, deploy), text)
     if row.kind == "boolean":
         return click.Option([f"{flag}/--no-{flag[2:]}"], default=None, help=text)
     choices = re.findall(r'`"(.*?)"`', row.kind)
@@ -199,6 +198,10 @@ def _build_setting_option(row: SettingRow, deploy: str) -> click.Option:
         multiple=True,  # to notice a second value, which would silently replace the first
         help=text,
     )
+
+
+def _name_as_option(deploy: str, setting: re.Match[str]) -> str:
+    return format_flag(setting[0]) if has_flag(deploy, setting[0]) else setting[0]
 
 
 def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -> Iterator[str]:

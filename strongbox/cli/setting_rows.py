@@ -18,7 +18,7 @@ from pydantic.fields import FieldInfo
 from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import ROLES
-from strongbox.operator_io.suggested_commands import rewrite_help
+from strongbox.operator_io.suggested_commands import format_flag, is_option_of_any_deploy
 
 _KINDS = {str: "string", int: "integer", bool: "boolean", float: "number"}
 
@@ -53,13 +53,22 @@ class SettingRow:
         choices = re.findall("`(.*?)`", self.kind)
         return " ".join([self.key, *self.former, *choices, self.default, self.meaning])
 
+    @property
+    def help(self) -> str:
+        """The meaning, whose example has the option of ``strongbox run`` if there is one."""
+        if not is_option_of_any_deploy(self.key):
+            return self.meaning
+        example = f"--data {self.key}="
+        flag = format_flag(self.key)
+        return re.sub(f"(?i){example}true", flag, self.meaning).replace(example, f"{flag} ")
+
     def format_for_terminal(self, width: int) -> str:
         """Return the setting's key, type, default and description as text wrapped at `width`."""
         default = self.default if self.default == "required" else f"default: {self.default}"
         facts = [self.kind, default, *(f"formerly {name}" for name in self.former)]
         lines = (
             line
-            for text in ("; ".join(facts).replace("`", ""), rewrite_help(self.meaning))
+            for text in ("; ".join(facts).replace("`", ""), self.help)
             for line in textwrap.wrap(
                 text, max(width - 4, 20), break_long_words=False, break_on_hyphens=False
             )

@@ -16,9 +16,11 @@ from strongbox.cli.command_group import (
     EXIT_FINDINGS,
     EXIT_OK,
     EXIT_UNKNOWN,
-    replace_inventory_placeholder,
 )
 from strongbox.cli.common import InventoryFirstCommand, inventory_argument, json_option
+from strongbox.operator_io.suggested_commands import (
+    rewrite_commands,
+)
 from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.workflows.status.findings import (
@@ -64,12 +66,12 @@ def status(inventory: str, as_json: bool, timeout: int, fail_on_notes: bool = Fa
     from strongbox.workflows.status.observation import collect_status
 
     observed = collect_status(inventory, datetime.datetime.now(datetime.UTC), timeout)
-    observed = replace(observed, notes=[*map(replace_inventory_placeholder, observed.notes)])
+    observed = replace(observed, notes=[*map(rewrite_commands, observed.notes)])
     findings = [
         replace(
             item,
-            problem=replace_inventory_placeholder(item.problem),
-            fix=replace_inventory_placeholder(item.fix),
+            problem=rewrite_commands(item.problem),
+            fix=rewrite_commands(item.fix),
         )
         for item in list_findings(observed)
     ]

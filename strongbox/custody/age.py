@@ -163,9 +163,9 @@ class AgeSettings(CustodyBackendSettings):
     def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
         rotation = (
             f"create an identity with `{age_identity.CREATE_IDENTITY_COMMAND}`, replace the "
-            f"recipient in custody_recipients, add the new one to {DATES_SETTING}, then "
-            "run `pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all` with "
-            "both the old and the new identity in custody_identity_file"
+            f"recipient in custody_recipients, add the new one to {DATES_SETTING}, then run "
+            "`strongbox run rotate-volume-keys --volumes-rotate all` with both the old and the "
+            "new identity in custody_identity_file"
         )
         for recipient in self.recipients:
             names = list_holder_names(self.recipients, recipient)
@@ -294,7 +294,7 @@ class AgeCustody(Custody):
             return CustodyError(
                 f"the {context} was wrapped before {label} was added to custody_recipients: an "
                 "existing operator must run `strongbox custody rewrap -i INVENTORY` for the key "
-                "backups, and `pyinfra INVENTORY deploys/rotate_volume_keys.py` for the volumes"
+                "backups, and `strongbox run rotate-volume-keys` for the volumes"
             )
         return backend_support.damaged_key_error(context)
 

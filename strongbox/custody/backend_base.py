@@ -178,8 +178,9 @@ class CustodyBackendSettings(RoleSettings):
     try_days: Annotated[int, _KEY_TESTS] = Field(
         default=0,
         ge=0,
-        description="Maximum number of days between recovery tests (deploys/try_keys.py) by each "
-        "key holder. deploys/verify.py reports a holder who is overdue. 0 turns the check off.",
+        description="Maximum number of days between recovery tests (`strongbox run try-keys`) by "
+        "each key holder. `strongbox run verify` reports a holder who is overdue. 0 turns the "
+        "check off.",
     )
 
     def check_setting_matches_pattern(self, field: str, form: re.Pattern[str], wanted: str) -> None:

@@ -33,8 +33,8 @@ def read_credential_file(path: str, what: str) -> str:
         data = Path(path).expanduser().read_bytes()
     except OSError as error:
         raise CustodyError(
-            f"{what} {path}: {error.strerror}: the host's credential for the key service cannot be "
-            "read; check the file in volumes_unlock_identity, and run deploys/site.py"
+            f"{what} {path}: {error.strerror}: the host's credential for the key service cannot "
+            "be read; check the file in volumes_unlock_identity, and run `strongbox run site`"
         ) from None
     # A host seals the file as it was saved, perhaps in UTF-16, and has only the standard library.
     text = data.decode(json.detect_encoding(data), "replace")

@@ -292,10 +292,10 @@ class KeyBackupStore:
         found = self._list_backups(context)
         if found and epoch < found[0].epoch:
             raise KeyBackupError(
-                f"epoch {epoch} of the {context} is older than {found[0].path}: the key backups or "
-                "the LUKS header were restored from an older copy; get the newest key backups from "
-                "version control, then run deploys/rotate_volume_keys.py (strongbox help "
-                "volume-keys)"
+                f"epoch {epoch} of the {context} is older than {found[0].path}: the key backups "
+                "or the LUKS header were restored from an older copy; get the newest key backups "
+                "from version control, then run `strongbox run rotate-volume-keys` (strongbox "
+                "help volume-keys)"
             )
 
     def _write_backup(

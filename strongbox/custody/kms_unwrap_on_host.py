@@ -194,6 +194,7 @@ def at_boot(settings: Mapping[str, Any], _identity: str) -> HostKmsCustody:
         if parts.scheme != "https" and parts.hostname not in ("127.0.0.1", "localhost"):
             raise CustodyError(
                 f"the KMS endpoint {url} does not use HTTPS, so the key would be sent "
-                "unencrypted: set custody_kms_endpoint to an https:// URL and run deploys/site.py"
+                "unencrypted: set custody_kms_endpoint to an https:// URL and run `strongbox run "
+                "site`"
             )
     return HostKmsCustody(keys, endpoints, settings.get("imds_endpoint") or _IMDS)

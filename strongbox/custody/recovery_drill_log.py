@@ -74,7 +74,7 @@ def _read_section(
     except (ValueError, KeyError, TypeError, ValidationError):
         raise KeyBackupError(
             f"{path} is damaged: restore it (the record of an operator's key tests) from version "
-            "control, or remove it and run deploys/try_keys.py again"
+            "control, or remove it and run `strongbox run try-keys` again"
         ) from None
 
 

@@ -1,11 +1,11 @@
 """Apply the declared topics, ACLs and quotas.
 
 Prints additions (+) and removals (-). Undeclared ACLs are removed, which needs approval. A topic is
-deleted only if access_delete_topics names it. See `strongbox help topics-acls-quotas`.
+deleted only if --access-delete-topics names it. See `strongbox help topics-acls-quotas`.
 
 Examples:
-    pyinfra INVENTORY deploys/access.py --dry
-    pyinfra INVENTORY deploys/access.py --data access_delete_topics=bills
+    strongbox run access --dry
+    strongbox run access --access-delete-topics bills
 """
 
 from functools import partial

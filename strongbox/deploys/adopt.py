@@ -2,13 +2,13 @@
 
 The new brokers join the cluster, then lead its partitions, then hold all replicas. Once
 applications have left the plaintext ports, the brokers switch to TLS between them and close those
-ports. adopt_rollback rolls back one phase, and adopt_replace drains one old broker. See `strongbox
-help adopt`.
+ports. --adopt-rollback rolls back one phase, and --adopt-replace drains one old broker. See
+`strongbox help adopt`.
 
 Examples:
-    pyinfra INVENTORY deploys/adopt.py
-    pyinfra INVENTORY deploys/adopt.py --data adopt_rollback=True
-    pyinfra INVENTORY deploys/adopt.py --data adopt_replace=1
+    strongbox run adopt
+    strongbox run adopt --adopt-rollback
+    strongbox run adopt --adopt-replace 1
 """
 
 from pyinfra import host

@@ -5,7 +5,7 @@ which creates the connectors' ACLs. Prints additions (+) and removals (-). Undec
 deleted, which needs approval. See `strongbox help connect`.
 
 Example:
-    pyinfra INVENTORY deploys/connectors.py
+    strongbox run connectors
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

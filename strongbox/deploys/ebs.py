@@ -5,7 +5,7 @@ refuses those that are not encrypted with the key. It never detaches or deletes 
 `strongbox help aws`.
 
 Example:
-    pyinfra INVENTORY deploys/ebs.py
+    strongbox run ebs
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

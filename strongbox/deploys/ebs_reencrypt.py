@@ -2,11 +2,11 @@
 
 Handles one broker at a time, and only when it is safe to stop and a trial has shown that AWS allows
 each step. Other services on its host stop with it. The old volume is kept until a separate run
-names it in ebs_delete_old. See `strongbox help aws`.
+names it in --ebs-delete-old. See `strongbox help aws`.
 
 Examples:
-    pyinfra INVENTORY deploys/ebs_reencrypt.py
-    pyinfra INVENTORY deploys/ebs_reencrypt.py --data ebs_delete_old=vol-0123456789abcdef0
+    strongbox run ebs-reencrypt
+    strongbox run ebs-reencrypt --ebs-delete-old vol-0123456789abcdef0
 """
 
 from functools import partial

@@ -5,7 +5,7 @@ LUKS UUID. This cannot be undone. An erasure record is stored beside the complia
 signed like them. See `strongbox help volume-keys`.
 
 Example:
-    pyinfra INVENTORY deploys/erase_volumes.py --data volumes_erase_confirm=S4EVNX0N123456
+    strongbox run erase-volumes --volumes-erase-confirm S4EVNX0N123456
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

@@ -5,8 +5,8 @@ is readable only by root, and is deleted after hardening_heap_dump_minutes. See 
 hardening`.
 
 Examples:
-    pyinfra INVENTORY deploys/heap_dump.py --data hardening_heap_dump=kafka1
-    pyinfra INVENTORY deploys/heap_dump.py --data hardening_heap_dump=kafka1/kafka-controller
+    strongbox run heap-dump kafka1
+    strongbox run heap-dump kafka1/kafka-controller
 """
 
 from functools import partial

@@ -1,11 +1,11 @@
 """Migrate from ZooKeeper to KRaft, one phase per run.
 
 Does what deploys/site.py does, with the cluster in its next phase, and waits until that phase is
-complete. migrate_rollback rolls back one phase. See `strongbox help kraft-migration`.
+complete. --migrate-rollback rolls back one phase. See `strongbox help kraft-migration`.
 
 Examples:
-    pyinfra INVENTORY deploys/migrate_to_kraft.py
-    pyinfra INVENTORY deploys/migrate_to_kraft.py --data migrate_rollback=True
+    strongbox run migrate-to-kraft
+    strongbox run migrate-to-kraft --migrate-rollback
 """
 
 from dataclasses import replace
@@ -36,7 +36,7 @@ from strongbox.wiring.phases.migration_status import observe_migration_status
 
 def _find_missing_groups(cluster: Cluster) -> list[str]:
     problem = (
-        "deploys/migrate_to_kraft.py needs hosts in both groups, zookeepers and controllers "
+        "`strongbox run migrate-to-kraft` needs hosts in both groups, zookeepers and controllers "
         "(or kafka_joins in place of the first): see `strongbox help kraft-migration`"
     )
     return [] if cluster.is_migrating_to_kraft else [problem]
@@ -60,7 +60,7 @@ def migrate_to_kraft() -> None:
     if joins and joins.takeover_phase < Adoption.CLOSED:
         raise host_error(
             "the old cluster's plaintext ports are still open: first finish the takeover with "
-            "deploys/adopt.py"
+            "`strongbox run adopt`"
         )
     context = get_host_context(cluster, host.name)
     brokers_serve = partial(kafka.is_cluster_serving, context.brokers, context.has_usable_keystores)

@@ -1,12 +1,13 @@
 """Reassign partitions to balance brokers, racks and disks.
 
-Run it after adding brokers. move_off drains a broker and removes it from the cluster, whether or
-not it still runs. move_cancel cancels the reassignments in progress. See `strongbox help scaling`.
+Run it after adding brokers. --move-off drains a broker and removes it from the cluster, whether or
+not it still runs. --move-cancel cancels the reassignments in progress. See
+`strongbox help scaling`.
 
 Examples:
-    pyinfra INVENTORY deploys/move_partitions.py
-    pyinfra INVENTORY deploys/move_partitions.py --data move_off=kafka3
-    pyinfra INVENTORY deploys/move_partitions.py --data move_cancel=True
+    strongbox run move-partitions
+    strongbox run move-partitions --move-off kafka3
+    strongbox run move-partitions --move-cancel
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

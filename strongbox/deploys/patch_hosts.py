@@ -1,13 +1,13 @@
 """Update the packages of all hosts, including Java, with a rolling restart.
 
 Handles one host at a time, and only when it is safe to stop. A host is rebooted if it does not run
-its newest kernel, or if patch_reboot is set; its volumes are then unlocked again. See `strongbox
+its newest kernel, or if --patch-reboot is set; its volumes are then unlocked again. See `strongbox
 help restarts`. With kafka_restart_batch, brokers that share no partition are patched together.
 A host with several services is patched once and alone, when all of them are safe to stop.
 
 Examples:
-    pyinfra INVENTORY deploys/patch_hosts.py
-    pyinfra INVENTORY deploys/patch_hosts.py --data patch_reboot=True
+    strongbox run patch-hosts
+    strongbox run patch-hosts --patch-reboot
 """
 
 from functools import partial

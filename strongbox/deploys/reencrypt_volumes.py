@@ -4,7 +4,7 @@ All data on the volume is rewritten, which takes a long time. After a power fail
 deploys/unlock.py and then this deploy again. See `strongbox help volume-keys`.
 
 Example:
-    pyinfra INVENTORY deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm=kafka1/main
+    strongbox run reencrypt-volumes --volumes-reencrypt-confirm kafka1/main
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

@@ -3,7 +3,7 @@
 The run is refused if the header is intact. See `strongbox help volume-keys`.
 
 Example:
-    pyinfra INVENTORY deploys/restore_header.py --data volumes_restore=kafka1/main
+    strongbox run restore-header --volumes-restore kafka1/main
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

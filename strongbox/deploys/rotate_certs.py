@@ -1,14 +1,14 @@
 """Renew certificates or rotate CAs in a running cluster.
 
-By default, renews the certificates that are due. `rotate=leaf` renews all certificates, and
-`rotate=ca` replaces the CAs; neither restarts a service, except ZooKeeper if a host was revoked
-under its old CA. `rotate=recover` recovers a cluster whose certificates have expired, with
+By default, renews the certificates that are due. `--rotate leaf` renews all certificates, and
+`--rotate ca` replaces the CAs; neither restarts a service, except ZooKeeper if a host was revoked
+under its old CA. `--rotate recover` recovers a cluster whose certificates have expired, with
 restarts. Each run also copies the listeners' CRLs to the brokers.
 See `strongbox help certificate-rotation`.
 
 Examples:
-    pyinfra INVENTORY deploys/rotate_certs.py
-    pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=clients
+    strongbox run rotate-certs
+    strongbox run rotate-certs --rotate ca --rotate-ca clients
 """
 
 from collections.abc import Collection

@@ -1,12 +1,12 @@
 """Rotate the machine keys or recovery keys of the LUKS volumes.
 
-volumes_rotate selects `machine` (the default), `recovery`, `all`, or `due` for keys near the end
+--volumes-rotate selects `machine` (the default), `recovery`, `all`, or `due` for keys near the end
 of their cryptoperiod (evidence_cryptoperiod_days) or of unknown age. Handles one host at a time and
 restarts nothing. The volume key, which encrypts the data, stays the same:
 deploys/reencrypt_volumes.py replaces that. See `strongbox help volume-keys`.
 
 Example:
-    pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all
+    strongbox run rotate-volume-keys --volumes-rotate all
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

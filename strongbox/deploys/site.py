@@ -4,8 +4,8 @@ It can be run any number of times. Hosts wait for each other between stages, and
 host stops all later stages. See `strongbox help operations`.
 
 Examples:
-    pyinfra INVENTORY deploys/site.py --dry
-    pyinfra INVENTORY deploys/site.py
+    strongbox run site --dry
+    strongbox run site
 """
 
 from functools import partial

@@ -5,7 +5,7 @@ the key backups who did so and when. It changes nothing on the hosts and stops n
 `strongbox help custody`.
 
 Example:
-    pyinfra INVENTORY deploys/try_keys.py
+    strongbox run try-keys
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

@@ -4,13 +4,13 @@ Run it for any host that returns, also without LUKS: it delivers the revocations
 has missed, waits until the services serve, and ends with the next step if the host lacks more.
 Formats nothing. Keys are passed on the standard input of the command that opens the volume, and are
 not stored on the host. For a locked host without a TPM, it asks for the fingerprint on that host's
-console. skip_hosts skips a host that is unreachable. A new host that has taken over volumes first
+console. --skip-hosts skips a host that is unreachable. A new host that has taken over volumes first
 gets its packages and kernel settings; starting services is then left to deploys/site.py. See
 `strongbox help volumes` and, for disks that were restored from snapshots, `strongbox help backup`.
 
 Examples:
-    pyinfra INVENTORY deploys/unlock.py
-    pyinfra INVENTORY deploys/unlock.py --data skip_hosts=kafka3
+    strongbox run unlock
+    strongbox run unlock --skip-hosts kafka3
 """
 
 from collections.abc import Collection
@@ -113,11 +113,11 @@ def _prepare_replaced_hosts(cluster: Cluster, context: HostContext) -> set[str]:
         harden_kernel(context.hardening)
     if host.name in not_installed:
         host.log(
-            f"{' or '.join(context.node.units)} is not installed on this host, so this run "
-            "starts no service: run deploys/site.py next",
+            f"{' or '.join(context.node.units)} is not installed on this host, so this run starts "
+            "no service: run `strongbox run site` next",
             logger.warning,
         )
-        add_next_step("install and start the services: pyinfra INVENTORY deploys/site.py")
+        add_next_step("install and start the services: strongbox run site")
     return not_installed
 
 
@@ -131,8 +131,7 @@ def _advise_on_pending_wipe(context: HostContext) -> bool:
     if not wipe or not any(has_volume_to_set_up(name, all_volumes) for name in all_volumes):
         return False
     add_next_step(
-        "format the disk and start the services: pyinfra INVENTORY deploys/site.py "
-        f"{format_wipe_option(wipe)}"
+        f"format the disk and start the services: strongbox run site {format_wipe_option(wipe)}"
     )
     return True
 

@@ -5,7 +5,7 @@ all enabled checks pass, 2 if there are findings, and 1 if something could not b
 `--json`, the report goes to standard output. See `strongbox help verify`.
 
 Example:
-    pyinfra INVENTORY deploys/verify.py
+    strongbox run verify
 """
 
 from contextlib import suppress

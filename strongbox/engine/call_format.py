@@ -40,7 +40,7 @@ _ON_FAILURE = f"""\
 elif python3 -c 'import json' 2>/dev/null; then exit $s
 elif [ ! -e {SOFTWARE} ]; then echo {NEW_HOST}; else echo "$(uname -n): python3 is missing, so \
 the host cannot be inspected: install it, then run again" >&2; exit 1; fi; }}"""
-_NO_PYTHON = "python3 is not installed on the host: run deploys/site.py to install it"
+_NO_PYTHON = "python3 is not installed on the host: run `strongbox run site` to install it"
 _MAX_REASON = 4000
 
 

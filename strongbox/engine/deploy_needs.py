@@ -6,6 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from strongbox.operator_io.suggested_commands import (
+    format_run_command,
+)
 from strongbox.system.archive_spec import ArchiveNeed
 
 
@@ -48,6 +51,10 @@ class DeployNeeds:
     no_limit: bool = False
     is_essential: Callable[[Mapping[str, Any]], bool] = lambda _: False
     has_own_steps: bool = False
+
+    @property
+    def command(self) -> str:
+        return format_run_command(self.name)
 
 
 #: The needs of ``site``, which are also assumed of an operator's own deploy.

@@ -170,7 +170,7 @@ def empty_volumes_error_message(name: str) -> str:
     """
     return (
         f"{name}: not started, as its volumes turned out to be empty when they were unlocked: run "
-        "deploys/site.py, which checks whether it can safely start without its data"
+        "`strongbox run site`, which checks whether it can safely start without its data"
     )
 
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import hashlib
 import re
-import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -38,13 +37,14 @@ from strongbox.engine.host.tpm_state import TPM_FIXES
 from strongbox.engine.run_options import SessionError
 from strongbox.engine.settings import split_comma_separated
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.operator_io.text import decode_text
 
 CONFIRM_SETTING = "common_identity_confirm"
 SSH_KEY_SETTING = "volumes_unlock_on_ssh_key"
 #: How a refusal tells the operator to pass the confirmation, which replaces ``{}``.
 BY_REPEATING = "repeat the command with {}"
-BY_UNLOCKING = "run `pyinfra INVENTORY deploys/unlock.py {}`"
+BY_UNLOCKING = "run `strongbox run unlock {}`"
 _LONGEST_NAME = 200  # a DNS name can be too long for a file
 # In the confirmation, a host's name may be followed by the pin that is to be replaced, or by the
 # fingerprint on its console.
@@ -192,13 +192,13 @@ def _advise(
         entries[name] = (
             f"{name}:FINGERPRINT" if pin.claims_locked else pin.format_confirmation(name)
         )
-    setting = f"{CONFIRM_SETTING}={','.join(sorted(entries.values()))}"
-    confirm = how_to_confirm.format(f"--data {shlex.quote(setting)}")
+    option = format_option(CONFIRM_SETTING, ",".join(sorted(entries.values())))
+    confirm = how_to_confirm.format(option)
     if locked := ", ".join(name for name, pin in pins.items() if pin.claims_locked):
         yield f"Read the FINGERPRINT of {locked} on the real machine's console, never over SSH."
         yield "If there is none, a stolen root disk may pose as it: `strongbox help host-identity`."
     if not (pins := {name: pin for name, pin in pins.items() if not pin.claims_locked}):
-        yield "Then run `pyinfra INVENTORY deploys/unlock.py` on a terminal, which asks for it, or"
+        yield "Then run `strongbox run unlock` on a terminal, which asks for it, or"
         yield confirm
     elif not any(pin.certificate for pin in pins.values()):
         yield "Run `git pull`, in case a colleague has pinned it."

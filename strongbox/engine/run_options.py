@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-import click
 from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError, PyinfraError
 
@@ -16,11 +15,6 @@ class SessionError(PyinfraError):
     """A run cannot work on a host; the message names the host and the fix."""
 
 
-def _read_inventory_argument() -> str:
-    context = click.get_current_context(silent=True)
-    return (context.params.get("inventory") if context else "") or "INVENTORY"
-
-
 @dataclass(frozen=True)
 class RunOptions:
     """The run's command-line options, set by `strongbox.runtime.preflight` before connecting.
@@ -28,7 +22,6 @@ class RunOptions:
     ``absent`` are the hosts that are down and left out. ``deploys`` are those that it runs.
     ``after_locking`` is called once, however the deploy begins, and may refuse the run.
     ``before_fingerprint`` gets the name of a locked host before its prompt, and may refuse too.
-    ``inventory`` is its path, which the hosts' greenlets cannot get from click.
     ``is_essential`` holds if it does for all its deploys: see `DeployNeeds`.
     """
 
@@ -38,7 +31,6 @@ class RunOptions:
     deploys: tuple[DeployNeeds, ...] = ()
     after_locking: Callable[[], None] = lambda: None
     before_fingerprint: Callable[[str], None] = lambda _: None
-    inventory: str = field(default_factory=_read_inventory_argument)
     is_essential: bool = False
     yes: bool = False
 

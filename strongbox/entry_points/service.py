@@ -51,7 +51,7 @@ def observe_folder(path: str, group: str, follows_links: bool = True) -> Observe
     if seen.closed_volume and not is_mounted_later:
         raise host_error(
             f"{path} is on the volume at {seen.closed_volume}, which is not mounted: call "
-            "unlock_volumes() in a run of its own (deploys/unlock.py), then run again"
+            "unlock_volumes() in a run of its own, then run again"
         )
     if seen.kind not in (PathKind.ABSENT, PathKind.DIRECTORY):
         raise host_error(f"{path} is not a folder, but a {seen.kind.value}: name the real folder")

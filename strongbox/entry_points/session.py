@@ -95,8 +95,8 @@ def protect_secret_files(cluster: Cluster, only_warn: bool) -> None:
 def _read_run_options() -> None:
     if hasattr(state, "strongbox_cluster"):
         raise SessionError(
-            "this inventory declares a whole cluster, whose roles deploys/site.py applies: use the "
-            "entry points in a project without strongbox's config.py or Kafka's groups"
+            "this inventory declares a whole cluster, whose roles `strongbox run site` applies: "
+            "use the entry points in a project without strongbox's config.py or Kafka's groups"
         )
     disable_core_dumps()
     replace_pyinfra_handler()  # if strongbox was imported before pyinfra set it

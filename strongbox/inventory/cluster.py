@@ -585,7 +585,7 @@ def _evidence_accepted_problems(evidence: EvidenceSettings) -> list[str]:
         if name.upper().startswith("CVE-"):
             errors.append(
                 f"evidence_accepted: {name!r} is not on strongbox's list of CVEs: use one ID as "
-                "deploys/verify.py prints it"
+                "`strongbox run verify` prints it"
             )
             continue
         close = difflib.get_close_matches(name, valid_keys, n=1)

@@ -70,8 +70,9 @@ class AcceptedRisk(Settings):
     reason: str = Field(min_length=1, description="Why the risk is accepted. Reports show it.")
     until: Annotated[str, BeforeValidator(_parse_iso_date)] = Field(
         default="",
-        description="Last day of the exception, such as 2027-03-31. After it, deploys/verify.py "
-        "reports a finding while the setting is in force or the CVE is open. Required for a CVE.",
+        description="Last day of the exception, such as 2027-03-31. After it, `strongbox run "
+        "verify` reports a finding while the setting is in force or the CVE is open. Required for "
+        "a CVE.",
     )
 
     def has_expired(self, today: datetime.date) -> bool:
@@ -122,8 +123,8 @@ class EvidenceSettings(RoleSettings):
     dir: str = Field(
         default="evidence",
         min_length=1,
-        description="Directory on the operator's machine for the compliance reports of "
-        "deploys/verify.py, with a subdirectory for each run.",
+        description="Directory on the operator's machine for the compliance reports of `strongbox "
+        "run verify`, with a subdirectory for each run.",
     )
     signing_key: Annotated[str, _SIGNED_REPORTS] = Field(
         default="",
@@ -156,21 +157,22 @@ class EvidenceSettings(RoleSettings):
     ] = Field(
         default=(),
         description="Command on the operator's machine that scans the SBOM at `{sbom}` and prints "
-        "the vulnerabilities as CycloneDX JSON. deploys/verify.py reports them. See `strongbox "
-        "help cves`.",
+        "the vulnerabilities as CycloneDX JSON. `strongbox run verify` reports them. See "
+        "`strongbox help cves`.",
     )
     cryptoperiod_days: Annotated[
         dict[str, int], AfterValidator(_validate_cryptoperiods), _CRYPTOPERIODS
     ] = Field(
         default=_DEFAULT_CRYPTOPERIODS,
-        description=f"Key rotation policy: the maximum age in days for each kind of key "
-        f"({', '.join(KeyKind)}). deploys/verify.py reports an older key. Your dictionary replaces "
-        "the default. See `strongbox help key-inventory`.",
+        description="Key rotation policy: the maximum age in days for each kind of key "
+        f"({', '.join(KeyKind)}). `strongbox run verify` reports an older key. Your dictionary "
+        "replaces the default. See `strongbox help key-inventory`.",
     )
     key_dates: dict[str, Annotated[str, BeforeValidator(_validate_key_date)]] = Field(
         default_factory=dict,
-        description="Creation dates, such as 2027-03-31, of keys that have no recorded one: by age "
-        "recipient, or by the key ID that deploys/verify.py prints. Reports mark them as declared.",
+        description="Creation dates, such as 2027-03-31, of keys that have no recorded one: by "
+        "age recipient, or by the key ID that `strongbox run verify` prints. Reports mark them as "
+        "declared.",
     )
     open_ports: Annotated[tuple[str, ...], AfterValidator(_validate_ports)] = Field(
         default=(),
@@ -186,8 +188,8 @@ class EvidenceSettings(RoleSettings):
     )
     prove: str = Field(
         default="",
-        description="Confirms the cluster whose brokers deploys/prove.py may crash. `strongbox "
-        "prove` sets it for one run; never set it in group_data.",
+        description="Confirms the cluster whose brokers `strongbox run prove` may crash. "
+        "`strongbox prove` sets it for one run; never set it in group_data.",
     )
 
     @property

@@ -8,6 +8,10 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.file_plan import majority_size
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.deploy_target import list_target_hosts
+from strongbox.operator_io.suggested_commands import (
+    format_option,
+    format_run_command,
+)
 
 
 def find_reasons_not_to_skip(
@@ -18,22 +22,22 @@ def find_reasons_not_to_skip(
     Rules that depend on the hosts' state are checked later, while the run is planned.
     """
     reasons = [
-        f"deploys/{it.name}.py needs all hosts, as {it.all_hosts}" for it in deploys if it.all_hosts
+        f"`{it.command}` needs all hosts, as {it.all_hosts}" for it in deploys if it.all_hosts
     ]
     if not cluster.nodes.keys() - names:
         return [*reasons, "no host would be left"]
     has_phases = cluster.is_migrating_to_kraft or cluster.joins
     if has_phases and any(it.configures_services for it in deploys):
         reasons.append(
-            "deploys/site.py needs all hosts during a migration or takeover, as it reads the phase "
-            "from them"
+            "`strongbox run site` needs all hosts during a migration or takeover, as it reads the "
+            "phase from them"
         )
     if any(it.kafka for it in deploys):
         reasons += _find_missing_services(cluster, names)
     if any(it.worker for it in deploys) and {*names} >= cluster.connect_workers.keys() > set():
         reasons.append("no Connect worker would be left")
     return reasons + [
-        f"{name} is the host that deploys/{it.name}.py is to work on"
+        f"{name} is the host that `{it.command}` is to work on"
         for it in deploys
         for name in list_target_hosts(cluster, it)
         if name in names
@@ -52,7 +56,7 @@ def format_skip_advice(
         if cluster.excluded_down_hosts:
             return f". Hosts cannot be skipped here: {reasons[0]}"
         return f". {reasons[0]}" if any(it.all_hosts for it in deploys) else ""
-    return f". To skip hosts that stay down: --data skip_hosts={','.join(skipped)}"
+    return f". To skip hosts that stay down: {format_option('skip_hosts', ','.join(skipped))}"
 
 
 def format_catch_up_step(
@@ -73,7 +77,7 @@ def format_return_step(names: Collection[str], *repeated: str) -> str:
     :param repeated: the deploys whose absence unlock cannot see.
     """
     skipped, needed = sorted(names), ("unlock", *repeated)
-    commands = " && ".join(f"pyinfra INVENTORY deploys/{name}.py" for name in needed)
+    commands = " && ".join(map(format_run_command, needed))
     return f"when {', '.join(skipped)} {'is' if len(skipped) == 1 else 'are'} back: {commands}"
 
 

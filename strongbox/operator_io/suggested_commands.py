@@ -1,10 +1,11 @@
-"""Rewrites the commands that a message suggests into the form that the operator typed.
+"""The commands that messages suggest, and the options of ``strongbox run``.
 
-A message is written without knowing how the run was started. It names a deploy as
-``pyinfra INVENTORY deploys/NAME.py``, as ``deploys/NAME.py``, or as ``strongbox run NAME`` in
-backquotes, a setting as ``--data KEY=VALUE``, and gives other commands ``-i INVENTORY``. It is
-rewritten when it is printed, so stored reports and the files on hosts do not depend on who made
-them.
+A message names a deploy as ``strongbox run NAME``, and gives another command ``-i INVENTORY``. Only
+the inventory is filled in when the message is printed, as a pasted command must not act on another
+cluster. Stored reports and the files on hosts therefore do not depend on who made them.
+
+An option to add to the operator's own command is written as ``--data KEY=VALUE``, which both
+pyinfra and ``strongbox run`` take, or with `format_option`.
 
 `strongbox --help` loads this module, so it must import nothing heavy.
 """
@@ -16,7 +17,7 @@ import os
 import re
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -29,21 +30,10 @@ TYPED_COMMAND = "STRONGBOX_TYPED_COMMAND"
 #: pyinfra's own keys for passwords. strongbox's settings hold no secrets.
 PASSWORD_KEY = re.compile(r"(ssh(_key)?|_sudo|_su)_password")
 
-# A word of a command. Punctuation at its end belongs to the sentence.
-_WORD = r"""(?:'[^'\n]*'|"[^"\n]*"|[^\s`'"])+?(?=[.,;:)]*(?:[\s`]|$))"""
-_OPTIONS = rf"(?: (?:--(?:data|limit|exclude) {_WORD}|(?:--dry|--diff|-y|-v+)(?![\w-])))*"
-# Not a part of a longer path, of a quoted name or of a source location.
-_DEPLOY = re.compile(
-    r"""(?P<whole>pyinfra INVENTORY )?(?<![\w/.'"=-])deploys/(?P<name>\w+)\.py"""
-    rf"""(?![\w/'"-]|[.:]\w| line \d)(?P<options>{_OPTIONS})"""
+_PLACE_OF_INVENTORY = re.compile(
+    r"(?P<run>\bstrongbox run [a-z][a-z-]*+)(?! -i (?!INVENTORY))(?: -i INVENTORY)?"
+    r"| -i INVENTORY(?![\w/-]|\.\w)"
 )
-_RUN = re.compile(r"`strongbox run (?P<name>[a-z-]+)(?P<options>(?: [^`\n]*)?)`")
-_PLACEHOLDER = re.compile(
-    r"(?P<command>\bstrongbox(?: [a-z][a-z-]*){1,2} -i|\bstrongbox (?:status|certs|drift|prove)"
-    r"|\bpyinfra) INVENTORY(?![\w/-]|\.\w)"
-)
-# The options that `strongbox run` and pyinfra share. Each other one is a setting.
-_SHARED_OPTIONS = re.compile(r"--(dry|diff|yes|json|data|limit|exclude)|-y|-v+")
 # The settings that are options of every deploy in `strongbox run`.
 _FLAGS_OF_ALL = ("common_approve", "custody_stale_confirm", "skip_hosts")
 # The other options of each deploy.
@@ -93,14 +83,6 @@ _FLAGS = {
 }
 #: The option of a deploy whose value may also be given as its argument.
 ARGUMENTS = {"heap-dump": "hardening_heap_dump"}
-# A key without an underscore, such as `rotate`, is an ordinary word unless it has a value.
-_SETTING_IN_SENTENCE = re.compile(r"(?<![\w/.-])(?<!--data )([a-z]+(?:_[a-z]+)+\b|[a-z]+(?==))(=?)")
-# Not a value in JSON, which only --data decodes.
-_DATA = re.compile(
-    r"--data\s(?P<quote>'?)(?P<key>\w+)=(?![\s\"\[{]|$)"
-    r"(?P<switch>(?i:true|false)(?=[.,;:)]*(?:[\s`]|$)))?"
-)
-_COMMAND = re.compile(r"strongbox run ([a-z-]+)|deploys/(\w+)\.py")
 
 
 def has_flag(deploy: str, key: str) -> bool:
@@ -121,46 +103,19 @@ def format_flag(key: str) -> str:
     return f"--{key.replace('_', '-')}"
 
 
-def rewrite_data_as_flags(text: str, deploy: str = "") -> str:
-    """Return a text with ``--move-off HOST`` for ``--data move_off=HOST``, wherever the deploy
-    that the line has named last has such an option.
+def format_run_command(deploy: str) -> str:
+    """Return the command that runs a deploy, given by the name of its module."""
+    return f"strongbox run {deploy.replace('_', '-')}"
 
-    :param deploy: the one that is meant if the line has named none.
+
+def format_inventory_option(inventory: str) -> str:
+    """Return `` -i FILE``, or nothing if a ``strongbox`` command would choose that inventory, also
+    in a shell that lacks this one's variable.
     """
-
-    def rewrite(found: re.Match[str]) -> str:
-        line = text[: found.start()].rpartition("\n")[2]
-        named = ["".join(names).replace("_", "-") for names in _COMMAND.findall(line)]
-        is_of_pyinfra = re.search(r"\bpyinfra [^`]*\.py[^`]*$", line)
-        key = found["key"]
-        if is_of_pyinfra or not has_flag(named[-1] if named else deploy, key):
-            return found[0]
-        if switch := found["switch"]:
-            return format_flag(key if switch.lower() == "true" else f"no_{key}")
-        return f"{format_flag(key)} {found['quote']}"
-
-    return _DATA.sub(rewrite, text)
-
-
-def rewrite_help(text: str, deploy: str = "") -> str:
-    """Return a help text with its pyinfra commands and settings as ``strongbox run`` takes them.
-
-    :param deploy: the one whose help it is. Its options are also named as such in sentences.
-    """
-    text = re.sub(
-        r"(?:pyinfra INVENTORY |(?=\S+ --data ))deploys/(\w+)\.py",
-        lambda found: f"strongbox run {found[1].replace('_', '-')}",
-        text,
-    )
-    text = rewrite_data_as_flags(text, deploy)
-    for name, key in ARGUMENTS.items():
-        text = text.replace(f"run {name} {format_flag(key)} ", f"run {name} ")
-
-    def name_option(found: re.Match[str]) -> str:
-        key, equals = found.groups()
-        return format_flag(key) + (" " if equals else "") if has_flag(deploy, key) else found[0]
-
-    return _SETTING_IN_SENTENCE.sub(name_option, text) if deploy else text
+    implied, named = list_inventories(), os.environ.get(INVENTORY_VARIABLE) or inventory
+    # Links are not followed, as the file's name selects its group_data.
+    paths = {os.path.abspath(it) for it in (*implied, named, inventory)}  # noqa: PTH100
+    return "" if len(implied) == len(paths) == 1 else f" -i {shlex.quote(inventory)}"
 
 
 @dataclass(frozen=True)
@@ -171,7 +126,6 @@ class CommandForm:
     :param is_strongbox: False for a ``pyinfra`` command.
     :param chdir: pyinfra's option of that name.
     :param deploy: the one that is running, by its name in ``strongbox run``.
-    :param keeps_data: ``--data`` stays, as programs read the output.
     :param words: the whole command, if it runs a deploy.
     :param has_yes: that command has ``-y``.
     """
@@ -180,92 +134,14 @@ class CommandForm:
     is_strongbox: bool = False
     chdir: str = ""
     deploy: str = ""
-    keeps_data: bool = False
     words: tuple[str, ...] = ()
     has_yes: bool = False
 
-    def rewrite(self, text: str) -> str:
-        """Return a message with its commands in this form."""
-        if self.is_strongbox and "strongbox run " in text:
-            text = _RUN.sub(self._add_inventory, text)
-        elif "strongbox run " in text:
-            text = _RUN.sub(self._run_as_pyinfra, text)
-        if self.is_strongbox and "deploys/" in text:
-            text = _DEPLOY.sub(self._deploy_as_run, text)
-        if self.is_strongbox and not self.keeps_data:
-            text = rewrite_data_as_flags(text, self.deploy)
-        return _PLACEHOLDER.sub(self._fill_in, text) if "INVENTORY" in text else text
-
-    def _is_inventory_implied(self) -> bool:
-        """Return whether a ``strongbox`` command without ``-i`` would use this inventory, also in
-        a shell that lacks this one's variable.
-        """
-        implied, named = list_inventories(), os.environ.get(INVENTORY_VARIABLE) or self.inventory
-        # Links are not followed, as the file's name selects its group_data.
-        paths = {os.path.abspath(it) for it in (*implied, named, self.inventory)}  # noqa: PTH100
-        return self.is_strongbox and len(implied) == len(paths) == 1
-
-    def _format_option(self) -> str:
-        return "" if self._is_inventory_implied() else f" -i {shlex.quote(self.inventory)}"
-
-    def _fill_in(self, found: re.Match[str]) -> str:
-        command = found["command"]
-        if command == "pyinfra" and self.chdir:
-            command += f" --chdir {shlex.quote(self.chdir)}"
-        elif command != "pyinfra" and self._is_inventory_implied():
-            return command.removesuffix(" -i")
-        return f"{command} {shlex.quote(self.inventory)}"
-
-    def _deploy_as_run(self, found: re.Match[str]) -> str:
-        if found["name"] not in _list_deploy_names():
-            return found[0]
-        before, after = found.string[: found.start()], found.string[found.end() :]
-        line = before.rpartition("\n")[2]
-        if not found["whole"] and re.search(r"\b(pyinfra|strongbox drift) (\S+ )?$", line):
-            return found[0]  # an argument of a command that is complete
-        name = found["name"].replace("_", "-")
-        command = f"strongbox run {name}{self._format_option()}{found['options']}"
-        is_in_prose = not found["whole"] or line.lower().endswith("run ")
-        is_delimited = line.count("`") % 2 or after.startswith((" &&", " --"))
-        return f"`{command}`" if is_in_prose and not is_delimited else command
-
-    def _add_inventory(self, found: re.Match[str]) -> str:
-        options = found["options"]
-        if named := re.match(rf" -i ({_WORD})", options):
-            if named[1] not in ("INVENTORY", shlex.quote(self.inventory)):
-                return found[0]
-            options = options[named.end() :]
-        return f"`strongbox run {found['name']}{self._format_option()}{options}`"
-
-    def _run_as_pyinfra(self, found: re.Match[str]) -> str:
-        name = found["name"].replace("-", "_")
-        with suppress(ValueError):
-            words = shlex.split(found["options"])
-            if words[:2] in (["-i", "INVENTORY"], ["-i", self.inventory]):
-                del words[:2]
-            if name in _list_deploy_names():
-                command = shlex.join([f"deploys/{name}.py", *_translate_options(words)])
-                return f"`pyinfra INVENTORY {command}`"
-        return found[0]
-
-
-def _translate_options(words: list[str]) -> Iterator[str]:
-    """Yield pyinfra's options for those of ``strongbox run``.
-
-    :raises ValueError: if there is no such translation.
-    """
-    while words:
-        option = words.pop(0)
-        value = [words.pop(0)] if words and not words[0].startswith("-") else []
-        is_list = option in ("--limit", "--exclude") and "," in "".join(value)
-        if _SHARED_OPTIONS.fullmatch(option) and not is_list:
-            yield from (option, *value)
-        elif is_list or not option.startswith("--") or option in ("--help", "--full-diff"):
-            raise ValueError(option)
-        else:
-            key = (option[2:] if value else option[2:].removeprefix("no-")).replace("-", "_")
-            data = value[0] if value else not option.startswith("--no-")
-            yield from ("--data", f"{key}={encode_data_value(data)}")
+    @property
+    def inventory_option(self) -> str:
+        if self.chdir:  # the operator's shell is in another folder
+            return f" -i {shlex.quote(str(Path(self.inventory).absolute()))}"
+        return format_inventory_option(self.inventory)
 
 
 def encode_data_value(value: object) -> str:
@@ -310,9 +186,20 @@ def use_command_form(form: CommandForm) -> Iterator[None]:
         del _forms[before:]
 
 
+def format_option(key: str, value: str) -> str:
+    """Return the option that gives a setting to the command that is running."""
+    form = get_command_form()
+    if form and form.is_strongbox and has_flag(form.deploy, key):
+        return f"{format_flag(key)} {shlex.quote(value)}"
+    return f"--data {shlex.quote(f'{key}={value}')}"
+
+
 def rewrite_commands(message: str) -> str:
-    """Return a message with its commands in the operator's form; unchanged if that is unknown.
+    """Return a message whose commands select this run's inventory; unchanged if that is unknown.
 
     Do not pass it the content of files, diffs or audit events.
     """
-    return _forms[-1].rewrite(message) if _forms else message
+    form = get_command_form()
+    if form is None:
+        return message
+    return _PLACE_OF_INVENTORY.sub(lambda it: (it["run"] or "") + form.inventory_option, message)

@@ -80,7 +80,7 @@ def create_initial_cas(
     if all(path.exists() and key_paths[name].exists() for name, path in paths.items()):
         raise CaExistsError(
             f"the CAs already exist in {folder}; they are never overwritten: to replace them, run "
-            "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+            "`strongbox run rotate-certs --rotate ca`"
         )
     keyring = _as_keyring(passphrase)
     if not keyring.service:

@@ -283,7 +283,7 @@ def issue_leaf_for_key(
         raise CertificateIssueError(
             f"{issuer.subject.rfc4514_string()} expires on "
             f"{issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC, too soon to issue anything: rotate "
-            "the CA first, with pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+            "the CA first, with strongbox run rotate-certs --rotate ca"
         )
     is_rsa = isinstance(public_key, rsa.RSAPublicKey)
     start = max(now - spec.backdated, issuer.not_valid_before_utc)

@@ -145,8 +145,8 @@ class CertificateAuthority:
         if now > end:
             raise CaError(
                 f"CA {self.name} g{self.generation} expired on {end:%Y-%m-%d %H:%M} UTC: nothing "
-                "it signed is accepted any more. Replace it with pyinfra INVENTORY "
-                "deploys/rotate_certs.py --data rotate=recover"
+                "it signed is accepted any more. Replace it with strongbox run rotate-certs "
+                "--rotate recover"
             )
         if now < start:
             raise CaError(

@@ -129,5 +129,5 @@ def _read_text(path: Path) -> str:
     except (OSError, ValueError) as error:
         raise RevokedCertificatesError(
             f"{path}: {getattr(error, 'strerror', None) or error}: restore it from Git, or remove "
-            "it, and deploys/site.py restores it from the hosts"
+            "it, and `strongbox run site` restores it from the hosts"
         ) from None

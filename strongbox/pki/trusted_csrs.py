@@ -68,7 +68,7 @@ def require_listed_csrs(folder: Path, anchor: Path) -> list[Path]:
         if listed and digest not in listed:
             raise TrustError(
                 f"{path} is not the CSR that {anchor} lists, so do not submit it: find out who "
-                "changed it. Then restore it from Git, or delete it and run deploys/site.py"
+                "changed it. Then restore it from Git, or delete it and run `strongbox run site`"
             )
         if not listed and not path.with_suffix(".crt").exists():
             unlisted.append(path)

@@ -94,7 +94,7 @@ def trust_own_certificate(context: ssl.SSLContext, keystore: str, password: str 
     pem = _pkcs12_to_pem(keystore, password, "-nokeys") if password else Path(keystore).read_bytes()
     own = re.search(rb"-+BEGIN CERTIFICATE-[\s\w+/=-]*?-END CERTIFICATE-+", pem)
     if not own:
-        raise OSError(f"{keystore} has no certificate: run deploys/site.py")
+        raise OSError(f"{keystore} has no certificate: run `strongbox run site`")
     context.load_verify_locations(cadata=own[0].decode())
     # OpenSSL would check the dates of the presented chain, although nothing relies on it.
     context.verify_flags |= PARTIAL_CHAIN | _NO_CHECK_TIME
@@ -113,7 +113,7 @@ def _pkcs12_to_pem(store: str, password: str, *options: str) -> bytes:
         reason = result.stderr.decode(errors="replace").strip().partition("\n")[0][:200]
         raise OSError(
             f"openssl cannot read {store} ({reason or f'exit code {result.returncode}'}): the "
-            "keystore is missing or damaged, or its password is wrong; run deploys/site.py"
+            "keystore is missing or damaged, or its password is wrong; run `strongbox run site`"
         )
     return result.stdout
 

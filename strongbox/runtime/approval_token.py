@@ -8,7 +8,7 @@ import click
 
 from strongbox.engine import approval
 from strongbox.engine.run_options import get_run_options
-from strongbox.operator_io.suggested_commands import rewrite_commands
+from strongbox.operator_io.suggested_commands import format_option, rewrite_commands
 from strongbox.runtime.confirmation_prompt import ask_about_unplanned
 
 
@@ -22,8 +22,8 @@ def print_token_or_require_approval() -> None:
     if not is_plan_only:
         approval.bind_to_plan(ask_about_unplanned)
     elif approval.list_destructive_changes():
-        token = approval.compute_plan_token()
-        line = f"to allow these destructive changes, apply with --data common_approve={token}"
+        option = format_option("common_approve", approval.compute_plan_token())
+        line = f"to allow these destructive changes, apply with {option}"
         # On standard output, where scripts find it, and where no text of a host appears.
         with suppress(OSError):
             click.echo(rewrite_commands(line), err=options.json)

@@ -1,4 +1,4 @@
-"""Makes the messages of a pyinfra process suggest commands in the form that the operator typed."""
+"""Makes the messages of a pyinfra process suggest commands for its inventory."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _PYINFRA_DIRS = str(Path(pyinfra.__file__).parent)  # also the start of pyinfra_
 
 
 def follow_command_line(options: Mapping[str, Any]) -> None:
-    """Rewrite all log messages and errors from now on.
+    """Add the inventory to the commands in all log messages and errors from now on.
 
     :param options: pyinfra's parsed command line. Those of any other command are ignored.
     """

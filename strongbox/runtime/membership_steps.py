@@ -15,6 +15,7 @@ from strongbox.engine.operations import is_host_in_limit, once_per_run, warn_of_
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.operator_io.text import abbreviate
 from strongbox.wiring import get_host_context
 from strongbox.wiring.membership import (
@@ -46,7 +47,9 @@ def refuse_revoked_hosts(cluster: Cluster) -> None:
         lines = [_describe_revoked(cluster, standing) for standing in refused]
         skipped = sorted({*cluster.excluded_down_hosts, *(standing.name for standing in refused)})
         if not find_reasons_not_to_skip(cluster, get_run_options().deploys, skipped):
-            lines.append(f"To go on without it, add --data skip_hosts={','.join(skipped)}")
+            lines.append(
+                f"To go on without it, add {format_option('skip_hosts', ','.join(skipped))}"
+            )
         _refuse(lines)
     if "site" in _list_deploy_names():
         for standing in revoked:

@@ -38,7 +38,7 @@ from strongbox.inventory.skipped_hosts import (
 )
 from strongbox.inventory.stored_confirmations import describe_stored_confirmations, read_host_data
 from strongbox.operator_io.interrupts import exit_on_interrupt
-from strongbox.operator_io.suggested_commands import rewrite_commands
+from strongbox.operator_io.suggested_commands import format_option, rewrite_commands
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.kafka.harmful_properties import describe_harmful_properties
 from strongbox.runtime import (
@@ -279,12 +279,10 @@ def _refuse_unusable_options(params: Mapping[str, Any], deploys: Sequence[Deploy
         )
     for deploy in deploys:
         if deploy.sets_exit_code and len(deploys) > 1:
-            raise PreflightError(
-                f"deploys/{deploy.name}.py sets the exit code of the run: run it alone"
-            )
+            raise PreflightError(f"`{deploy.command}` sets the exit code of the run: run it alone")
         if deploy.no_dry_run and params.get("dry"):
             raise PreflightError(
-                f"deploys/{deploy.name}.py {deploy.no_dry_run} and has no dry run: leave out "
+                f"`{deploy.command}` {deploy.no_dry_run} and has no dry run: leave out "
                 "--dry, and run it only in a lab or in staging"
             )
 
@@ -478,20 +476,20 @@ def _find_skipped_host_problems(
     """
     problems = []
     if cluster.any_host.move.off and not all(deploy.removes_brokers for deploy in deploys):
-        problems.append("move_off is for deploys/move_partitions.py only")
+        problems.append("move_off is for `strongbox run move-partitions` only")
     if skipped := cluster.excluded_down_hosts:
         setting = next(key for key, names in cluster.excluded_hosts_by_setting.items() if names)
         reasons = find_reasons_not_to_skip(cluster, deploys, skipped)
         problems += [f"{setting}: {reason}" for reason in reasons]
     problems += [
-        f"{name} is the host that deploys/{deploy.name}.py is to work on, but --limit or --exclude "
+        f"{name} is the host that `{deploy.command}` is to work on, but --limit or --exclude "
         "leaves it out: remove that option"
         for deploy in deploys
         for name in list_target_hosts(cluster, deploy)
         if not state.is_host_in_limit(state.inventory.get_host(name))
     ]
     return problems + [
-        f"deploys/{deploy.name}.py works on all hosts, so --limit and --exclude cannot be used: "
+        f"`{deploy.command}` works on all hosts, so --limit and --exclude cannot be used: "
         "skip a host that is down with --data skip_hosts=HOST"
         for deploy in deploys
         if deploy.no_limit and state.limit_hosts is not None
@@ -504,7 +502,7 @@ def _find_enrollment_problems(cluster: Cluster, state: Any, is_read_only: bool) 
     setting = host_identity.CONFIRM_SETTING
     if confirmed and is_read_only:
         given = ",".join(host_identity.list_confirmations(state.inventory))
-        fix = host_identity.BY_UNLOCKING.format(f"--data {setting}={given}")
+        fix = host_identity.BY_UNLOCKING.format(format_option(setting, given))
         return [f"{setting}: a verification pins no host: {fix}"]
     return [
         f"{setting}: {name} is skipped, so it cannot be pinned: leave it out of one of the lists"

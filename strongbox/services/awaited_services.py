@@ -50,7 +50,7 @@ def require_services_checked() -> Commands:
     titles = [title for title, names in get_unchecked_services().items() if host.name in names]
     if titles:
         raise OperationError(
-            f"{host.name}: it is unknown whether {' and '.join(titles)} can serve, as the declared "
-            "ports or keystores are not on the hosts yet: run deploys/site.py"
+            f"{host.name}: it is unknown whether {' and '.join(titles)} can serve, as the "
+            "declared ports or keystores are not on the hosts yet: run `strongbox run site`"
         )
     yield from ()

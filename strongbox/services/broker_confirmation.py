@@ -24,6 +24,7 @@ from strongbox.engine.operations import Commands, _report_changes, is_host_in_li
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.change import Change
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.services.host.own_broker import (
@@ -207,7 +208,7 @@ def confirm_on_brokers_of_run(
 
     replies = query_unconfirmed_brokers(query, asked, lambda broker: make_call(broker, wait_s))
     lagging = replies.keys() - select_current_reports(replies).keys()
-    option = f"--data skip_hosts={','.join(sorted({*skipped, *lagging}))}"
+    option = format_option("skip_hosts", ",".join(sorted({*skipped, *lagging})))
     return describe_unconfirmed_brokers(what, replies, option)
 
 

@@ -31,7 +31,8 @@ _CLIENTS = "ssl.clientAuth=need: only brokers and controllers can connect"
 _REMEDIES = {
     "kafka": "upgrade to a later release, and ",
     "connect": "upgrade to a later release, and ",
-    "java": "update Java with deploys/patch_hosts.py, or remove any -XX:+UseBASE64Intrinsics and ",
+    "java": "update Java with `strongbox run patch-hosts`, or remove any "
+    "-XX:+UseBASE64Intrinsics and ",
     "zookeeper": "use an archive that is stored on the operator's machine, and ",
 }
 
@@ -275,16 +276,16 @@ def _find_remedy(advisory: Advisory, version: str, arguments: Sequence[str]) -> 
     if advisory.software in _OF_KAFKA:
         line = find_line(version)
         if not line or not {*advisory.ids} <= {*line.mitigated_cves}:
-            return f"{_REMEDIES[advisory.software]}run deploys/site.py"
+            return f"{_REMEDIES[advisory.software]}run `strongbox run site`"
     if advisory.replaced and advisory.replaced in parse_apache_classes(arguments):
         return (
             f"remove {advisory.replaced} from kafka_apache_classes or, if Apache has fixed it in "
             "this release, say so in evidence_accepted"
         )
     if advisory.closed in (START, NO_OAUTH_URLS):
-        return "" if advisory.closed in arguments else "run deploys/site.py"
+        return "" if advisory.closed in arguments else "run `strongbox run site`"
     if not advisory.closed or (advisory.closed in _ARGUMENTS and advisory.closed not in arguments):
-        return f"{_REMEDIES[advisory.software]}run deploys/site.py"
+        return f"{_REMEDIES[advisory.software]}run `strongbox run site`"
     return ""
 
 

@@ -137,8 +137,8 @@ def _escape_property_value(value: str) -> str:
 def fail_as_unmounted_command(unit: str) -> str:
     """Return shell that fails with advice because a volume that the unit needs is not mounted."""
     return (
-        f'echo "$(uname -n): {unit} is not started, as a volume it needs is not mounted: '
-        'run deploys/unlock.py, or deploys/site.py when it is new" >&2; exit 1'
+        f'echo "$(uname -n): {unit} is not started, as a volume it needs is not mounted: run '
+        '`strongbox run unlock`, or `strongbox run site` when it is new" >&2; exit 1'
     )
 
 

@@ -666,14 +666,14 @@ def _wait_if_reachable(
             unchecked.setdefault(service.title, set()).add(host.name)
             add_next_step(
                 f"{service.title} runs, but was not waited for, as the declared ports or "
-                "keystores are not on the hosts yet: pyinfra INVENTORY deploys/site.py"
+                "keystores are not on the hosts yet: strongbox run site"
             )
             return
         if needs_stores and not started.askable:
             unchecked.setdefault(service.title, set()).add(host.name)
             add_next_step(
                 f"{service.title} on {host.name} was not waited for, as a keystore or truststore "
-                "is missing: pyinfra INVENTORY deploys/site.py"
+                "is missing: strongbox run site"
             )
             return
     yield wait

@@ -159,9 +159,9 @@ def _delete_conflicting_copy(quorum: RestoredQuorum, is_voter: bool) -> Commands
         return
     if not (is_voter or _is_serving(voters, quorum.size)):
         host.log(
-            "this broker's snapshot is newer than the controllers': it will delete the topics that "
-            "were created in between. If leaders changed in between, replicas may stay out of "
-            "sync: check `strongbox status INVENTORY` before applications connect",
+            "this broker's snapshot is newer than the controllers': it will delete the topics "
+            "that were created in between. If leaders changed in between, replicas may stay out "
+            "of sync: check `strongbox status -i INVENTORY` before applications connect",
             logger.warning,
         )
     report_change(change)

@@ -190,8 +190,8 @@ def _confirm_operators_blocked(cluster: Cluster, operators: Sequence[str]) -> li
             reason = f"its host could not be asked ({reply})"
         if accepted := [name for name in operators if name not in blocked]:
             lines.append(
-                f"{worker} may still accept {abbreviate(accepted)}, as {reason}: run `pyinfra "
-                f"INVENTORY deploys/site.py --limit {worker}`, then this again"
+                f"{worker} may still accept {abbreviate(accepted)}, as {reason}: run `strongbox "
+                f"run site --limit {worker}`, then this again"
             )
     return lines
 

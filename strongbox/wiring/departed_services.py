@@ -108,7 +108,7 @@ def require_declared_services(here: HostContext) -> None:
 
 
 def _explain_other_services(context: HostContext) -> str:
-    fix = "correct the inventory, or first run deploys/site.py"
+    fix = "correct the inventory, or first run `strongbox run site`"
     if units := " and ".join(item.unit for item in _find_departed(context.node) if item.is_active):
         return f"{context.name}: runs {units}, which the inventory does not declare there: {fix}"
     for item in context.other_services:

@@ -31,7 +31,7 @@ def reassignment_placement(cluster: Cluster) -> DesiredPlacement:
     if cluster.joins:
         raise OperationError(
             "partitions cannot be reassigned during a takeover (kafka_joins is set): finish it "
-            "with deploys/adopt.py. Nothing was changed"
+            "with `strongbox run adopt`. Nothing was changed"
         )
     if settings.off and MigrationPhase.ZOOKEEPER < cluster.migration_phase < MigrationPhase.FINAL:
         raise OperationError(

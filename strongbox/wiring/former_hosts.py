@@ -135,7 +135,7 @@ def _find_zookeeper_exposure(cluster: Cluster) -> list[_Exposure]:
         "ZooKeeper checks no revocations, and accepts the former certificates of "
         f"{abbreviate(names)} until its CA is rotated"
     )
-    rotate = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=zookeeper"
+    rotate = "strongbox run rotate-certs --rotate ca --rotate-ca zookeeper"
     return [_Exposure(problem, rotate)]
 
 

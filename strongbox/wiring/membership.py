@@ -27,7 +27,7 @@ from enum import Enum, auto
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 
-_SITE = "pyinfra INVENTORY deploys/site.py"
+_SITE = "strongbox run site"
 
 
 class Membership(Enum):
@@ -222,8 +222,8 @@ def explain_declared_host(host: Standing) -> tuple[str, str]:
     if host.may_have_replicas:
         return (
             "its broker is disabled, and Kafka could not be asked whether it holds replicas",
-            "once the other brokers serve, run pyinfra INVENTORY deploys/unlock.py, which starts "
-            "it only if it holds any",
+            "once the other brokers serve, run `strongbox run unlock`, which starts it only if it "
+            "holds any",
         )
     if host.membership is Membership.DRAINED:
         return (

@@ -42,10 +42,10 @@ def advise_on_missed_work(here: HostContext) -> Commands:
     if state.is_executing and (problem := _describe_missed_work(here)):
         if is_folder_outdated():
             add_next_step(
-                "to see what hosts have missed: run `git pull`, then strongbox status INVENTORY"
+                "to see what hosts have missed: run `git pull`, then strongbox status -i INVENTORY"
             )
         else:
-            add_next_step(f"{problem}: pyinfra INVENTORY deploys/site.py")
+            add_next_step(f"{problem}: strongbox run site")
     yield from ()
 
 

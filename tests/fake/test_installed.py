@@ -87,7 +87,7 @@ def test_commands_that_read_topics_need_no_separate_message_library(installed, t
     assert installed.run(tmp_path, "-c", "import strongbox_messages").returncode == 1
     scan = (
         "from strongbox.cli.messages import run_module_and_exit as run; "
-        "run('messages_key_usage', {}, declared='{}', names=['orders'], client='none')"
+        "run('messages.key_usage', {}, declared='{}', names=['orders'], client='none')"
     )
     assert "none: No such file or directory" in installed.run(tmp_path, "-c", scan).stderr
 

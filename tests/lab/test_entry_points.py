@@ -245,7 +245,7 @@ def test_after_a_reboot_kafka_waits_for_the_unlock(project):
     remember_consoles(project.cluster.lab, project.folder)
     assert project.ssh("systemctl start kafka; systemctl is-active kafka || :") == "inactive"
     for deploy in (SITE, "deploys/rotate_certs.py"):
-        ended(project.pyinfra(deploy, "-y"), 1, "deploys/unlock.py")
+        ended(project.pyinfra(deploy, "-y"), 1, "unlock_volumes() in a run of its own")
     assert project.ssh("ls /srv/strongbox") == ""
     ended(project.pyinfra("deploys/unlock.py", "-y"), 0)
     assert project.served() == project.ssh(f"openssl x509 -in {TLS}/client.pem")

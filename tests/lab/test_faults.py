@@ -249,7 +249,7 @@ def test_unlock_can_skip_an_unreachable_host_and_start_the_others(cluster: Clust
         refused = failure_output(
             cluster.pyinfra("-y", *without, deploy="deploys/move_partitions.py")
         )
-        assert "skip_hosts: deploys/move_partitions.py needs all hosts" in refused
+        assert re.search("skip_hosts: `strongbox run move-partitions.*` needs all hosts", refused)
         opened = cluster.pyinfra("-y", *without, deploy=UNLOCK)
         assert opened.returncode == 0, (opened.stdout + opened.stderr)[-3000:]
         assert cluster.active("controller1") == cluster.active("kafka1") == "active"

@@ -186,7 +186,7 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
         acls = {"billing": {"consumes": ["outage"]}, "demo": load}
         folder.declare(access_acls=acls, access_quotas={"billing": {"consumer_byte_rate": 100_000}})
         assert " ".join(SKIP) in failure_output(folder.attempt(ACCESS))
-        assert f"when {DEAD} is back: pyinfra" in folder.run(ACCESS, *SKIP).splitlines()[-1]
+        assert f"when {DEAD} is back: strongbox run" in folder.run(ACCESS, *SKIP).splitlines()[-1]
         assert "User:billing" in small.kafka("acls", "--list", "--topic", "outage", host=ALIVE)
 
         folder.declare(access_topics={"new": {"partitions": 1, "replicas": 3}})

@@ -52,7 +52,7 @@ def aged(ready):
 
 def run(cluster, command):
     words = shlex.split(command.replace("INVENTORY", INVENTORY))
-    return cluster.python("-m", *words, *(["-y"] if words[0] == "pyinfra" else []))
+    return cluster.python("-m", *words, *(["-i", INVENTORY, "-y"] if words[1] == "run" else []))
 
 
 def succeeds(cluster, command):
@@ -97,7 +97,7 @@ def old_keys(cluster):
 
 
 def command_in(finding):
-    return re.search(r"pyinfra INVENTORY \S+\.py(?: --data \w+=\w+)*", finding)[0]
+    return re.search(r"strongbox run [a-z-]+(?: --[a-z-]+ \w+)*", finding)[0]
 
 
 def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):

@@ -158,6 +158,6 @@ def test_switch_back_to_operator_unlock_removes_the_boot_unlock_files(booting: B
     # A server that never had a client has no data, so deploys/unlock.py does not start it.
     result = booting.deploy("deploys/unlock.py", CONTROLLER)
     assert result.returncode == 1
-    assert "empty when they were unlocked: run deploys/site.py" in result.stdout + result.stderr
+    assert "empty when they were unlocked: run `strongbox run site" in result.stdout + result.stderr
     booting.works(SITE, CONTROLLER)
     assert booting.ssh(ACTIVE).strip() == "active"

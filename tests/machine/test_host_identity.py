@@ -232,7 +232,7 @@ def test_verification_and_queries_report_a_refused_host(operator):
     operator.two.boot(new_tpm=True)
     verify = ("pyinfra", "cluster.py", "strongbox.deploys.verify.verify", "--limit", "kafka1")
     result = operator.run(*verify, "--json")
-    ended(result, 1, REFUSED, f"deploys/unlock.py --data {CONFIRM}=kafka1")
+    ended(result, 1, REFUSED, "strongbox run unlock", f" --data {CONFIRM}=kafka1")
     assert json.loads(result.stdout)["host_identities"] == {"not proved": ["kafka1"]}
     (page,) = operator.folder.glob("evidence/fake/2*/report.html")
     assert '"bad">kafka1 did not prove its identity, 1 finding' in page.read_text()

@@ -159,8 +159,9 @@ def commands_in(steps):
 
 def run_printed(controller, command):
     program, *words = command.replace("INVENTORY", str(controller.inventory)).split()
-    if program == "pyinfra":
-        return controller.pyinfra(*words[1:])
+    if words[0] == "run":  # the test's folder has no config.py
+        options = " ".join(words[2:]).replace("--volumes-rotate ", "--data volumes_rotate=")
+        return controller.pyinfra(f"deploys/{words[1].replace('-', '_')}.py", *options.split())
     return ended(forked_run(controller.ready, controller.inventory.parent, [program, *words]), 0)
 
 

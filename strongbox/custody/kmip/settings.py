@@ -139,7 +139,7 @@ class KmipSettings(CustodyBackendSettings):
         rotation = (
             "create a key on the KMIP server, set custody_kmip_key to it, add the old one to "
             "custody_kmip_old_keys, then run `strongbox custody rewrap -i INVENTORY` and "
-            "`pyinfra INVENTORY deploys/rotate_volume_keys.py`"
+            "`strongbox run rotate-volume-keys`"
         )
         yield make_key_service_key_entry(
             use, self.kmip_key, self._describe_kmip_servers(), rotation, fetch_key_date

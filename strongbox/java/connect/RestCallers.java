@@ -54,7 +54,7 @@ final class RestCallers {
             return new Caller(
                     principal,
                     Role.NONE,
-                    "the list of operators cannot be read: run deploys/site.py");
+                    "the list of operators cannot be read: run `strongbox run site`");
         }
         if (lines.contains("operator " + principal)) {
             return new Caller(principal, Role.OPERATOR, "");
@@ -67,6 +67,6 @@ final class RestCallers {
                 Role.NONE,
                 principal
                         + " is not a super user: add it to connect_operators or "
-                        + "connect_viewers, and run deploys/site.py");
+                        + "connect_viewers, and run `strongbox run site`");
     }
 }

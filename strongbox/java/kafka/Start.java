@@ -36,7 +36,7 @@ public final class Start {
             if (!Files.exists(required)) {
                 System.err.println(
                         required + " is missing, and Kafka's own class is vulnerable: move "
-                                + classesFolder + " away, and run deploys/site.py");
+                                + classesFolder + " away, and run `strongbox run site`");
                 System.exit(1);
             }
             MethodHandles.Lookup lookup =

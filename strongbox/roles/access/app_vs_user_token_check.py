@@ -27,7 +27,7 @@ def check_application_token_rules(
         if proof_lines != render_listener_token_rules(listener, proof, "").splitlines():
             findings.append(
                 f"{listener}: the broker's application_proof differs from the declared one: run "
-                "deploys/site.py"
+                "`strongbox run site`"
             )
     entries = (line.split(" ", 2) for line in listed if line.count(" ") > 1)
     applications = {

@@ -118,7 +118,7 @@ def check_oidc_applications(it: CheckInput) -> CheckResult:
         raise InspectionError(str(error)) from None
     if listed is None:
         raise InspectionError(
-            f"{path} could not be read: run deploys/site.py, which writes this list of OIDC "
+            f"{path} could not be read: run `strongbox run site`, which writes this list of OIDC "
             "applications"
         )
     return check_application_token_rules(listed, it.token_proofs)

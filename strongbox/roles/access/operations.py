@@ -94,8 +94,9 @@ def fetch_access_diff(name: str, question: ServerConnection, wanted: DesiredAcce
 def format_broker_query_remedy(name: str) -> str:
     """Return what to do if no broker answered a query from broker *name*."""
     return (
-        "check that the brokers are running (strongbox status INVENTORY), then run again. If "
-        f"{name} is locked, run deploys/unlock.py, or use another broker: --data skip_hosts={name}"
+        "check that the brokers are running (strongbox status -i INVENTORY), then run again. If "
+        f"{name} is locked, run `strongbox run unlock`, or use another broker: --data "
+        f"skip_hosts={name}"
     )
 
 
@@ -238,8 +239,8 @@ def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess)
     shown = lines if host.state.print_noop_info else lines[:_MAX_SETTINGS_SHOWN]
     if omitted := len(lines) - len(shown):
         shown.append(
-            f"and {omitted} more, each of which was set at run time {UNDECLARED}: "
-            "deploys/access.py --dry -v prints them"
+            f"and {omitted} more, each of which was set at run time {UNDECLARED}: `strongbox run "
+            "access --dry -v` prints them"
         )
     for line in shown:
         if get_run_options().dry:

@@ -260,7 +260,7 @@ def find_replication_factor_mismatches(found: ObservedAccess, wanted: DesiredAcc
     """
     return [
         f"access_topics: {name} does not have {item.replicas} replicas of each partition: run "
-        "deploys/move_partitions.py to change its replication factor"
+        "`strongbox run move-partitions` to change its replication factor"
         for name, item in sorted(wanted.topics.items())
         if item.replicas
         and name in found.topics

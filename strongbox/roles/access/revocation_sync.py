@@ -96,18 +96,18 @@ def find_revocation_drift(
     """
     listed = of.load_revocation_list()
     differences = [
-        f"{listed.path}: line {number} is not a principal that can be revoked: deploys/access.py "
-        "removes it"
+        f"{listed.path}: line {number} is not a principal that can be revoked: `strongbox run "
+        "access` removes it"
         for number in listed.invalid
     ]
     missing, unlisted = compare_revocations(name, question, of, listed)
     differences += [
-        f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
+        f"{principal} is revoked, but DENY ACLs are missing in Kafka: run `strongbox run access`"
         for principal in missing
     ]
     differences += [
-        f"{principal} is revoked in Kafka, but missing from {listed.path}: run "
-        "deploys/access.py and commit the file"
+        f"{principal} is revoked in Kafka, but missing from {listed.path}: run `strongbox run "
+        "access` and commit the file"
         for principal in unlisted
     ]
     return differences + of.describe_unblockable_principals(listed)

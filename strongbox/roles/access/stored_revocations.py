@@ -137,8 +137,9 @@ def _apply(state: Any, host: Any, connection: ServerConnection, desired: Desired
 
 def _report_failure(error: HostCallError) -> None:
     """Fail the run only at its end, as its renewals and restarts do not depend on this."""
-    cause = error.reason.partition("; run deploys/access.py")[0]
+    cause = error.reason.partition("; run `strongbox run access`")[0]
     fail_at_end(
         f"the revoked certificates in Kafka's metadata are not up to date ({cause}), so a broker "
-        "that starts by itself may accept them: run deploys/site.py when the cluster is healthy"
+        "that starts by itself may accept them: run `strongbox run site` when the cluster is "
+        "healthy"
     )

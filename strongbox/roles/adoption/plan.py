@@ -222,14 +222,14 @@ def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> 
     if of.refused:
         problem = (
             "the next run enforces ACLs, and these are missing: declare them in access_acls, and "
-            "run deploys/access.py"
+            "run `strongbox run access`"
         )
         return "\n    ".join([problem, *of.refused])
     if of.strange:
         problem = (
             "these ACLs and SCRAM users are not declared, and anyone could have created them: "
-            "declare them, or remove the ACLs with deploys/access.py, and each user on a broker "
-            "with `sudo kafka-cli configs --alter --entity-type users --entity-name NAME "
+            "declare them, or remove the ACLs with `strongbox run access`, and each user on a "
+            "broker with `sudo kafka-cli configs --alter --entity-type users --entity-name NAME "
             "--delete-config SCRAM-SHA-512`, or SCRAM-SHA-256"
         )
         return "\n    ".join([problem, *of.strange])

@@ -30,14 +30,12 @@ _NO_CHECKPOINT = (
 class CheckInput:
     """:param find_previous_evidence: returns a check's baseline from earlier reports, by its ID.
     :param find_impersonation_risk: None unless the forwarder may share a CA with the brokers.
-    :param get_inventory: returns the inventory's path, for the commands in findings.
     """
 
     name: str
     host: AuditHost
     find_previous_evidence: Callable[[str], Sequence[str]]
     find_impersonation_risk: Callable[[], list[str]] | None = None
-    get_inventory: Callable[[], str] = lambda: "INVENTORY"
 
     @cached_property
     def baseline(self) -> ChainBaseline:
@@ -108,7 +106,7 @@ def check_chain(it: CheckInput) -> CheckResult:
 
 def _advise_reset(it: CheckInput) -> str:
     reason = f"{it.name} was rebuilt"
-    options = ["-i", it.get_inventory(), "--audit-reset", it.name, "--audit-reset-reason", reason]
+    options = ["--audit-reset", it.name, "--audit-reset-reason", reason]
     return (
         "Unless the host was rebuilt or its volume main replaced, treat this as tampering. Once "
         "you know the cause, give it as the reason of a reset: "

@@ -34,7 +34,7 @@ def list_siem_assets(name: str, host: AuditHost, key_protection: str) -> Iterato
         )
         rotation = (
             "put a new key and certificate into the file that audit_identity names, then run "
-            "`pyinfra INVENTORY deploys/site.py`"
+            "`strongbox run site`"
         )
         # It is read from the operator's file, not from the host's copy.
         yield replace(asset, is_observed=False, kind=KeyKind.CERTIFICATE, rotation=rotation)

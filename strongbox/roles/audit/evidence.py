@@ -196,7 +196,7 @@ def _find_forwarder_problems(status: AuditLogStatus, name: str, host: AuditHost)
     probe = make_forwarder_probe(host)
     is_current = require_fact(get_cached_or_query(probe, name), "the audit forwarder's state")
     if not is_current:
-        return ["host-audit.service is not running as declared: run deploys/site.py"]
+        return ["host-audit.service is not running as declared: run `strongbox run site`"]
     return [status.unlogged] if status.unlogged else []
 
 

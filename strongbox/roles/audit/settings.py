@@ -123,20 +123,20 @@ class AuditSettings(RoleSettings):
     ] = Field(
         default=(),
         description="Command on the operator's machine that searches the SIEM for the event with "
-        "the ID `{id}` and prints it, such as `siem-search {id}`. deploys/verify.py uses it to "
-        "check delivery. It runs without a shell.",
+        "the ID `{id}` and prints it, such as `siem-search {id}`. `strongbox run verify` uses it "
+        "to check delivery. It runs without a shell.",
     )
     reset: Names = Field(
         default=(),
-        description="Hosts whose audit logs deploys/verify.py accepts as they are now, in place of "
-        "their checkpoints, as after a host was rebuilt. Needs audit_reset_reason. For one run: "
-        "--data audit_reset=kafka3.",
+        description="Hosts whose audit logs `strongbox run verify` accepts as they are now, in "
+        "place of their checkpoints, as after a host was rebuilt. Needs audit_reset_reason. For "
+        "one run: --data audit_reset=kafka3.",
     )
     reset_reason: str = Field(
         default="",
         max_length=500,
-        description="Why deploys/verify.py resets the checkpoints. The report shows it. For one "
-        "run: --data audit_reset_reason=CHG-1234.",
+        description="Why `strongbox run verify` resets the checkpoints. The report shows it. For "
+        "one run: --data audit_reset_reason=CHG-1234.",
     )
 
     @property

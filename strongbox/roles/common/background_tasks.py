@@ -36,7 +36,7 @@ def evaluate_tasks(found: HostTasks) -> CheckResult:
     findings += [line for task in found.tasks if (line := _describe_problem(task))]
     unclear = [
         f"{unit} reports no background task, as it is still starting or an earlier release "
-        "started it: run deploys/site.py"
+        "started it: run `strongbox run site`"
         for unit in found.without_report
     ]
     names = ", ".join(f"{task.unit} {task.thread}".strip() for task in found.tasks)
@@ -52,7 +52,7 @@ def _describe_problem(task: TaskState) -> str:
             fix += f"; then restart {task.unit}"
     else:
         limit_s = _TIMER_LIMIT_S
-        fix = f"see journalctl -u {task.unit}, remove the cause, and run deploys/site.py"
+        fix = f"see journalctl -u {task.unit}, remove the cause, and run `strongbox run site`"
     if task.has_failed:
         state = "has failed"
     elif task.age_s > limit_s:

@@ -27,14 +27,14 @@ def evaluate_key_access(forbidden: ForbiddenKeys, found: Mapping[str, KeyAccess]
     findings, unclear, tried = [], [], []
     for account, paths in forbidden.items():
         if (access := found.get(account)) is None:
-            unclear.append(f"the account {account} does not exist: run deploys/site.py")
+            unclear.append(f"the account {account} does not exist: run `strongbox run site`")
             continue
         tried.append(account if access.by_process is None else f"{account} and its process")
         for path in paths:
             if path in access.by_account:
                 findings.append(
                     f"the account {account} can read {path}: remove it from other groups, run "
-                    "deploys/site.py, then replace the key"
+                    "`strongbox run site`, then replace the key"
                 )
             elif path in (access.by_process or ()):
                 findings.append(
@@ -42,7 +42,7 @@ def evaluate_key_access(forbidden: ForbiddenKeys, found: Mapping[str, KeyAccess]
                     f"overrides (systemctl cat {account}), restart it, then replace the key"
                 )
             elif path in access.missing:
-                unclear.append(f"{path} does not exist: run deploys/site.py")
+                unclear.append(f"{path} does not exist: run `strongbox run site`")
     count = len({path for paths in forbidden.values() for path in paths})
     text = f"none of {count} key and password files could be opened by {', '.join(tried)}"
     return CheckResult(findings, PassEvidence(len(tried), text), [*dict.fromkeys(unclear)])

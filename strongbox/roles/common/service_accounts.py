@@ -22,7 +22,7 @@ def check_accounts(accounts: Iterable[Account], unit: str) -> CheckResult:
     for account in accounts:
         if not (account.user and account.group):
             kind = "group" if account.user else "user"
-            findings.append(f"the {kind} {account.name} does not exist: run deploys/site.py")
+            findings.append(f"the {kind} {account.name} does not exist: run `strongbox run site`")
             continue
         checked.append(
             f"{account.name} ({'local' if account.user.is_local else 'directory service'})"

@@ -45,9 +45,9 @@ def evaluate_rest_api_access(node: ConnectHost, asks: str, identity: Sequence[st
     except HostCallError as error:
         return CheckResult(findings, PassEvidence(0, ""), unclear=[str(error)])
     if entries is None:
-        findings.append(f"{node.server} enforces no list of operators: run deploys/site.py")
+        findings.append(f"{node.server} enforces no list of operators: run `strongbox run site`")
     findings += [
-        f"{node.server} accepts the {entry}, who is not declared: run deploys/site.py"
+        f"{node.server} accepts the {entry}, who is not declared: run `strongbox run site`"
         for entry in entries or ()
         if entry not in node.operators.access_list_lines
     ]

@@ -52,8 +52,8 @@ def list_connector_assets(settings: ConnectorsSettings) -> Iterator[Asset]:
                 protection="file permissions",
                 kind=KeyKind.PASSWORD,
                 keeps_id=True,
-                rotation="change its file or command, run `pyinfra INVENTORY deploys/connectors.py`"
-                f", and set the date of {key_id} in {DATES_SETTING}",
+                rotation="change its file or command, run `strongbox run connectors`, and set the "
+                f"date of {key_id} in {DATES_SETTING}",
             )
     for name in sorted(settings.mirrors):
         yield ProtocolAsset(

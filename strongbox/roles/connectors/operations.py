@@ -199,7 +199,7 @@ def query_connector_diff(
     except HostCallError as error:
         raise OperationError(
             f"{name}: the connectors could not be compared, so nothing was changed: "
-            f"{error.reason}. If a worker is down, deploys/unlock.py starts it, and --data "
+            f"{error.reason}. If a worker is down, `strongbox run unlock` starts it, and --data "
             "skip_hosts=HOST does without it"
         ) from None
 

@@ -249,7 +249,7 @@ def describe_differing_properties(name: str, there: Config, new: Config) -> list
     secret.
     """
     return [
-        f"{name}: {mask_salts(key)} is not as declared: run deploys/connectors.py"
+        f"{name}: {mask_salts(key)} is not as declared: run `strongbox run connectors`"
         for key in sorted(there.keys() | new.keys())
         if there.get(key) != new.get(key)
     ]

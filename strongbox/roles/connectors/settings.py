@@ -378,7 +378,7 @@ class ConnectorsSettings(RoleSettings):
     offsets: str = Field(
         default="",
         description="Directory with the offsets, as CONNECTOR.json, of connectors that move here "
-        "from other workers. For one run of deploys/connectors.py: --data "
+        "from other workers. For one run of `strongbox run connectors`: --data "
         "connectors_offsets=DIRECTORY. See `strongbox help connect`.",
     )
     plugins: Annotated[dict[str, Plugin], AfterValidator(_validate_plugin_names)] = Field(

@@ -229,7 +229,7 @@ def remove_voters(
     ):
         raise OperationError(
             f"controllers {', '.join(map(str, behind))} are not voters yet, or lag behind the "
-            "metadata log: run deploys/site.py first. Nothing was changed"
+            "metadata log: run `strongbox run site` first. Nothing was changed"
         )
     if old and (undeclared := {*to_remove} - {*ours, *old}):
         raise OperationError(

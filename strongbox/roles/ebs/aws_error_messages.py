@@ -49,7 +49,7 @@ _REMEDIES = {
     "ebs_region",
     "VolumeInUse": "the volume is attached to an instance: run again to see which",
     "VolumeModificationRateExceeded": "run again after that time; until then, set size_gib back "
-    "to the volume's size, so that deploys/site.py works",
+    "to the volume's size, so that `strongbox run site` works",
 }
 
 

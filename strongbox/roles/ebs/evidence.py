@@ -221,16 +221,16 @@ def is_root_volume_encrypted(settings: EbsSettings, instances: Sequence[str]) ->
 
 def _explain_deviation(disk: EbsDisk, settings: EbsSettings, recorded_key: str) -> str:
     if not disk.encrypted:
-        return "is not encrypted, according to AWS: run deploys/ebs_reencrypt.py"
+        return "is not encrypted, according to AWS: run `strongbox run ebs-reencrypt`"
     if (key := settings.kms_key or recorded_key) and disk.key != key:
         return (
-            f"is encrypted with {disk.key}, according to AWS, not with {key}: run "
-            "deploys/ebs_reencrypt.py"
+            f"is encrypted with {disk.key}, according to AWS, not with {key}: run `strongbox run "
+            "ebs-reencrypt`"
         )
     if settings.instance and disk.attached_to != (settings.instance,):
         return (
-            f"is attached to {', '.join(disk.attached_to) or 'no instance'}, according to AWS, not "
-            f"to {settings.instance} alone: correct ebs_instance, or run deploys/ebs.py"
+            f"is attached to {', '.join(disk.attached_to) or 'no instance'}, according to AWS, "
+            f"not to {settings.instance} alone: correct ebs_instance, or run `strongbox run ebs`"
         )
     return ""
 
@@ -250,7 +250,7 @@ def _list_possible_luks_leftovers(
     snapshots = storage.unencrypted_snapshots.get(volume_ref, ())
     unclear = [
         f"{disk.id} ({_describe_owner(volume_ref)}) is detached, so nothing shows that it holds "
-        "LUKS: attach it, as deploys/ebs.py does"
+        "LUKS: attach it, as `strongbox run ebs` does"
         for disk in current
         if not disk.is_attached
     ]
@@ -350,12 +350,12 @@ def _list_leftovers(
         disk.stage is ReencryptionStage.CURRENT and disk.encrypted and disk.copy_of for disk in live
     )
     keep = (
-        "it may be the only copy of its data, so keep it until deploys/ebs_reencrypt.py has "
+        "it may be the only copy of its data, so keep it until `strongbox run ebs-reencrypt` has "
         "finished for that host, or nobody needs the data"
     )
     for disk in disks:
         if _holds_unencrypted_data(disk) and disk.id not in in_use:
-            delete = f"delete it with deploys/ebs_reencrypt.py --data ebs_delete_old={disk.id}"
+            delete = f"delete it with `strongbox run ebs-reencrypt --ebs-delete-old {disk.id}`"
             yield f"{disk.id} ({owner}) is unencrypted: {delete if is_finished else keep}"
     for item in sorted(storage.unencrypted_snapshots.get(volume_ref, ()), key=lambda item: item.id):
         delete = f"unless you need it, run `aws ec2 delete-snapshot --snapshot-id {item.id}`"

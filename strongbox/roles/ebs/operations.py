@@ -297,7 +297,7 @@ def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
     for disk, size in due:
         yield _as_function_command(partial(enlarge_volume, aws, disk, size))
         _wait_for_size_on_host(aws, node, disk.id, size)
-        add_next_step("grow the enlarged volumes' file systems: pyinfra INVENTORY deploys/site.py")
+        add_next_step("grow the enlarged volumes' file systems: strongbox run site")
 
 
 def _find_size_on_host(observed: ObservedHostDisks, volume: str) -> int | None:
@@ -389,9 +389,9 @@ def fetch_reencryption_state(
         find_nvme_device(volume_ref, missing, observed.disks)  # raises the refusal
     if mount.luks:
         raise EbsRefusedError(
-            f"{volume_ref}: holds a LUKS volume, which is already encrypted, so "
-            "deploys/ebs_reencrypt.py does not copy it: remove it from ebs_volumes to keep it as "
-            "it is, or replace it with an empty volume under the KMS key (strongbox help aws)"
+            f"{volume_ref}: holds a LUKS volume, which is already encrypted, so `strongbox run "
+            "ebs-reencrypt` does not copy it: remove it from ebs_volumes to keep it as it is, or "
+            "replace it with an empty volume under the KMS key (strongbox help aws)"
         )
     return reencryption
 

@@ -247,7 +247,7 @@ def find_usable_volume(
     ):
         raise EbsRefusedError(
             f"{place}: a re-encryption is not finished ({_format_volume_ids(tagged)}): run "
-            "deploys/ebs_reencrypt.py"
+            "`strongbox run ebs-reencrypt`"
         )
     disk = find_volume_by_stage_tag(place, tagged, ReencryptionStage.CURRENT)
     if disk is None:
@@ -289,8 +289,8 @@ def explain_unusable_ebs_volume(
 ) -> str:
     """Return why an existing EBS volume cannot be used as declared, or "" if it can."""
     remedy = (
-        "it is not used; deploys/ebs_reencrypt.py moves a broker's data to a volume under the key "
-        "(strongbox help aws)"
+        "it is not used; `strongbox run ebs-reencrypt` moves a broker's data to a volume under "
+        "the key (strongbox help aws)"
     )
     if disk.state == "error":
         return (

@@ -353,8 +353,8 @@ def plan_old_volume_deletion(
     if not is_in_use:
         raise EbsRefusedError(
             f"ebs_delete_old: {name} ({volume_ref}) is not deleted: it is kept until its "
-            f"replacement is in use and encrypted under {key or 'the KMS key'}. Run "
-            "deploys/ebs_reencrypt.py without ebs_delete_old to finish the re-encryption first"
+            f"replacement is in use and encrypted under {key or 'the KMS key'}. Run `strongbox "
+            "run ebs-reencrypt` without ebs_delete_old to finish the re-encryption first"
         )
     old_snapshots = [item for item in snapshots.get(volume_ref, []) if item.copy_of == name]
     trial_volumes = _list_trial_volumes(volumes[volume_ref], old_snapshots)

@@ -115,7 +115,7 @@ class EbsSettings(RoleSettings):
         default=(),
         strict=False,
         description="ARNs of the IAM roles that create and attach volumes, that is, run "
-        "deploys/ebs.py or start instances. They may use the key only through EC2.",
+        "`strongbox run ebs` or start instances. They may use the key only through EC2.",
     )
     tags: dict[str, str] = Field(
         default={},
@@ -131,8 +131,8 @@ class EbsSettings(RoleSettings):
     )
     delete_old: str = Field(
         default="",
-        description="ID of a volume that deploys/ebs_reencrypt.py has replaced, to delete it and "
-        "the snapshots that were used to copy it. For one run, never in group_data: --data "
+        description="ID of a volume that `strongbox run ebs-reencrypt` has replaced, to delete it "
+        "and the snapshots that were used to copy it. For one run, never in group_data: --data "
         "ebs_delete_old=vol-….",
     )
     wait_s: int = Field(

@@ -64,7 +64,7 @@ def check_heap_dump_possible(node: HardenedHost, seen: HeapDumpState) -> None:
     if seen.ptrace_scope > 2:
         raise OperatorError(
             "kernel.yama.ptrace_scope is 3, so not even root can read a process's memory before "
-            "the next reboot: set hardening_ptrace_scope = 2, run deploys/site.py, reboot"
+            "the next reboot: set hardening_ptrace_scope = 2, run `strongbox run site`, reboot"
         )
     # Space for the process's core image, and for the heap dump that is extracted from it.
     needed = 2 * seen.process_kib

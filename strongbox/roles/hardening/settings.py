@@ -33,14 +33,14 @@ class HardeningSettings(RoleSettings):
     time_servers: Annotated[Names, _TIME_SERVERS] = Field(
         default=(),
         description="Names or addresses of the expected NTP servers, as chronyd or "
-        "systemd-timesyncd has them. deploys/verify.py reports a clock that follows another "
+        "systemd-timesyncd has them. `strongbox run verify` reports a clock that follows another "
         "server. Empty turns the check off.",
     )
     ptrace_scope: Literal[2, 3] = Field(
         default=2,
         description="Who may read the memory of another process (kernel.yama.ptrace_scope): `2` "
         "for root only, or `3` for nobody. `3` lasts until the next reboot and prevents "
-        "deploys/heap_dump.py.",
+        "`strongbox run heap-dump`.",
     )
     swap: Literal["off", "encrypted"] = Field(
         default="off",
@@ -61,15 +61,15 @@ class HardeningSettings(RoleSettings):
     )
     sudo_recordings_reviewed: bool = Field(
         default=False,
-        description="Declares that the sudo I/O recordings which deploys/verify.py cannot search, "
-        "such as those on a log server, hold no secrets from earlier releases. The check is then "
-        "reported as switched off for them instead of unknown.",
+        description="Declares that the sudo I/O recordings which `strongbox run verify` cannot "
+        "search, such as those on a log server, hold no secrets from earlier releases. The check "
+        "is then reported as switched off for them instead of unknown.",
     )
     heap_dump: str = Field(
         default="",
-        description="The host (its common_hostname) on which deploys/heap_dump.py writes a Java "
-        "heap dump to the encrypted volume. HOST/UNIT names a service that shares a broker's host. "
-        "For one run, never in group_data: --data hardening_heap_dump=HOST.",
+        description="The host (its common_hostname) on which `strongbox run heap-dump` writes a "
+        "Java heap dump to the encrypted volume. HOST/UNIT names a service that shares a broker's "
+        "host. For one run, never in group_data: --data hardening_heap_dump=HOST.",
     )
     heap_dump_minutes: int = Field(
         default=60,

@@ -43,8 +43,8 @@ def evaluate_rack_placement(report: ClusterReport, declared: Mapping[int, str]) 
     labels = sorted({*racks.values()} - {""})
     if without := sorted(broker for broker, rack in racks.items() if not rack):
         findings.append(
-            f"the brokers with these IDs run without a rack: {abbreviate(without)}: set kafka_rack "
-            "for them, and run deploys/site.py"
+            f"the brokers with these IDs run without a rack: {abbreviate(without)}: set "
+            "kafka_rack for them, and run `strongbox run site`"
         )
     if lost := sorted(
         {broker for partition in report.partitions for broker in partition.replicas} - racks.keys()
@@ -52,7 +52,7 @@ def evaluate_rack_placement(report: ClusterReport, declared: Mapping[int, str]) 
         findings.append(
             "the brokers with these IDs hold replicas, but are neither running nor in the "
             f"inventory: {abbreviate(lost)}: put them back into the inventory, then start them or "
-            "run deploys/move_partitions.py --data move_off=HOST"
+            "run `strongbox run move-partitions --move-off HOST`"
         )
     sharing = find_rack_violations(report.partitions, racks)
     if len(labels) == 1 and not (sharing or without):
@@ -61,7 +61,7 @@ def evaluate_rack_placement(report: ClusterReport, declared: Mapping[int, str]) 
         first = "" if len(labels) > 1 else "run the brokers in at least two racks, then "
         findings.append(
             f"replicas share a rack in {count_with_noun(len(sharing), 'partition')} "
-            f"({abbreviate(sharing)}): {first}run deploys/move_partitions.py"
+            f"({abbreviate(sharing)}): {first}run `strongbox run move-partitions`"
         )
     count = len(report.partitions)
     text = (

@@ -204,7 +204,7 @@ def advise_on_pending_record_limit(node: BrokerHost) -> None:
     """Have the run end with the next step if the current host's broker has too low a limit."""
     observed = get_cached_or_query(KAFKA.make_probe(node))
     if observed and (line := describe_pending_record_limit(observed, node)):
-        add_next_step(f"{line}: pyinfra INVENTORY deploys/site.py")
+        add_next_step(f"{line}: strongbox run site")
 
 
 def _check_config_would_start(observed: ObservedBroker, node: BrokerHost) -> None:

@@ -132,18 +132,18 @@ def _find_conflicts_with_data(
     declared_id = node.settings.broker_id
     if observed.broker_id not in (None, declared_id):
         yield (
-            f"{name}: kafka_broker_id is {declared_id}, but its data folder belongs to "
-            f"broker {observed.broker_id}, and Kafka would not start: set it back to "
-            f"{observed.broker_id}. To change the ID, first drain the broker "
-            f"(deploys/move_partitions.py --data move_off={name}), then empty its data folder."
+            f"{name}: kafka_broker_id is {declared_id}, but its data folder belongs to broker "
+            f"{observed.broker_id}, and Kafka would not start: set it back to "
+            f"{observed.broker_id}. To change the ID, first drain the broker (`strongbox run "
+            f"move-partitions --move-off {name}`), then empty its data folder."
         )
     dropped = [path for path in observed.with_partitions if path not in node.log_dirs]
     if dropped:
         yield (
             f"{name}: {', '.join(dropped)} hold{'s' if len(dropped) == 1 else ''} partitions and "
-            "would no longer be in log.dirs: declare the volume again, or first drain the "
-            f"broker (deploys/move_partitions.py --data move_off={name}) and remove the "
-            "folders ending in -delete, which Kafka leaves if it is stopped within a minute."
+            "would no longer be in log.dirs: declare the volume again, or first drain the broker "
+            f"(`strongbox run move-partitions --move-off {name}`) and remove the folders ending "
+            "in -delete, which Kafka leaves if it is stopped within a minute."
         )
     first, *others = node.log_dirs
     if observed.has_quorum and observed.log_dirs and observed.log_dirs[0] in others:

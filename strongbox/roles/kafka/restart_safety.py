@@ -146,7 +146,7 @@ def format_restart_refusal(found: Sequence[BlockingPartition], broker: str) -> s
     if any(not item.is_temporary for item in found):
         lines.append(
             "    Waiting does not help a partition with too few replicas: declare more `replicas` "
-            "for its topic in access_topics and run deploys/move_partitions.py or, if it has "
+            "for its topic in access_topics and run `strongbox run move-partitions` or, if it has "
             "several replicas, lower the topic's min.insync.replicas (kafka-cli configs)."
         )
     if any(item.is_temporary for item in found):

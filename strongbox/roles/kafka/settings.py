@@ -258,9 +258,10 @@ class ListenerSettings(Settings):
     crl: Annotated[tuple[str, ...], BeforeValidator(_list_crl_files)] = Field(
         default=(),
         strict=False,
-        description="Files on this machine with a CRL of each CA in `issuers`, in DER or PEM, "
-        "and its delta CRL if it has one. deploys/site.py and deploys/rotate_certs.py verify them, "
-        "and copy their serials to the brokers. Only an explicit `[]` removes them there.",
+        description="Files on this machine with a CRL of each CA in `issuers`, in DER or PEM, and "
+        "its delta CRL if it has one. `strongbox run site` and `strongbox run rotate-certs` "
+        "verify them, and copy their serials to the brokers. Only an explicit `[]` removes them "
+        "there.",
     )
     complete_crl_urls: Annotated[tuple[str, ...], BeforeValidator(_list_crl_urls)] = Field(
         default=(),
@@ -547,9 +548,9 @@ class KafkaSettings(KafkaNodeSettings):
     joins: AdoptedCluster | None = Field(
         default=None,
         description="An existing cluster that these brokers join in order to take it over, as "
-        "`strongbox adopt` prints it. Until deploys/adopt.py closes them, the brokers also open "
-        "that cluster's plaintext ports, on which anyone may do anything. See `strongbox help "
-        "adopt`.",
+        "`strongbox adopt` prints it. Until `strongbox run adopt` closes them, the brokers also "
+        "open that cluster's plaintext ports, on which anyone may do anything. See `strongbox "
+        "help adopt`.",
     )
 
     @field_validator("config")

@@ -142,8 +142,8 @@ def list_writer_signing_keys(
             location = "the connector's secrets on the workers"
             rotation = (
                 f"as root on every worker, run `rm -f {connectors[writer]}/*/{SIGNING_KEY}`, then "
-                "run `pyinfra INVENTORY deploys/connectors.py`. Readers refuse its new records "
-                "until they have new settings: see `strongbox help key-inventory`"
+                "run `strongbox run connectors`. Readers refuse its new records until they have "
+                "new settings: see `strongbox help key-inventory`"
             )
         for index, public in enumerate(signing_keys.list_accepted_public_keys(folder, writer)):
             key_id = signing_key_id(public)

@@ -41,8 +41,8 @@ def evaluate_refusals(
         # Only a broker that has let the record pass looks for its partition.
         if accepting := names_by_error.pop(UNKNOWN_TOPIC, None):
             findings.append(
-                f"{server} accepts plaintext in {abbreviate(accepting)}: run deploys/site.py, then "
-                "deploys/access.py"
+                f"{server} accepts plaintext in {abbreviate(accepting)}: run `strongbox run "
+                "site`, then `strongbox run access`"
             )
         unclear += [
             f"{server} could not be tested for {abbreviate(names)}: {format_kafka_error(code)}"

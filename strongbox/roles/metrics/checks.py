@@ -19,10 +19,10 @@ def check_exporter_identity(role: MetricsHostRole) -> CheckResult:
     names = role.read_host_sans()
     if names is None:
         raise InspectionError(
-            "node_exporter has no readable certificate: run deploys/site.py to issue one"
+            "node_exporter has no readable certificate: run `strongbox run site` to issue one"
         )
     finding = (
-        f"node_exporter's certificate is valid for {', '.join(names)}: run deploys/site.py, then "
-        "give Prometheus the scrape jobs that `strongbox metrics -i INVENTORY` writes"
+        f"node_exporter's certificate is valid for {', '.join(names)}: run `strongbox run site`, "
+        "then give Prometheus the scrape jobs that `strongbox metrics -i INVENTORY` writes"
     )
     return CheckResult([finding] if names else [], "no SAN names the host")

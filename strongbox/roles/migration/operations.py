@@ -31,8 +31,8 @@ def unwrap_migration_state_or_raise(
     """
     if isinstance(seen, str):
         raise host_error(
-            f"ZooKeeper does not answer, so nothing was changed here: {seen}; run deploys/site.py "
-            "to configure and start what is missing"
+            f"ZooKeeper does not answer, so nothing was changed here: {seen}; run `strongbox run "
+            "site` to configure and start what is missing"
         )
     return require_fact(seen, "the migration state in ZooKeeper")
 

@@ -14,8 +14,8 @@ class MigrationPhase(file_plan.ProcedurePhase):
 
     ZOOKEEPER = (
         0,
-        "ZooKeeper keeps the metadata, and the controllers stay stopped until you run "
-        "deploys/migrate_to_kraft.py",
+        "ZooKeeper keeps the metadata, and the controllers stay stopped until you run `strongbox "
+        "run migrate-to-kraft`",
     )
     CONTROLLERS = 1, "the controllers are running and wait for the brokers"
     HYBRID = 2, "a KRaft controller is active, and the brokers are still connected to ZooKeeper"
@@ -143,10 +143,10 @@ def next_migration_phase(of: MigrationStatus, back: bool, finalise: str) -> Migr
         return phase
     if not of.serves:
         return (
-            "partitions are offline or below min.insync.replicas: wait, or restore the replicas of "
-            "those that `sudo kafka-cli topics --describe --under-min-isr-partitions` lists on a "
-            "broker. If a topic has too few `replicas` in access_topics, declare more and run "
-            "deploys/move_partitions.py"
+            "partitions are offline or below min.insync.replicas: wait, or restore the replicas "
+            "of those that `sudo kafka-cli topics --describe --under-min-isr-partitions` lists on "
+            "a broker. If a topic has too few `replicas` in access_topics, declare more and run "
+            "`strongbox run move-partitions`"
         )
     if zookeeper.passwords and phase < MigrationPhase.HYBRID:
         return (

@@ -15,11 +15,11 @@ class MigrateSettings(RoleSettings):
     rollback: bool = Field(
         default=False,
         description="Roll the migration to KRaft back by one phase, towards ZooKeeper. For one "
-        "run of deploys/migrate_to_kraft.py: --data migrate_rollback=True.",
+        "run of `strongbox run migrate-to-kraft`: --data migrate_rollback=True.",
     )
     finalise: str = Field(
         default="",
-        description="Confirms the cluster whose migration to KRaft deploys/migrate_to_kraft.py "
-        "may finalise. No rollback is possible afterwards. For one run, never in group_data: "
-        "--data migrate_finalise=CLUSTER.",
+        description="Confirms the cluster whose migration to KRaft `strongbox run "
+        "migrate-to-kraft` may finalise. No rollback is possible afterwards. For one run, never "
+        "in group_data: --data migrate_finalise=CLUSTER.",
     )

@@ -161,4 +161,4 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
     if state.is_executing and not wanted.old:
         add_next_step("save the audit log and erase the disks: strongbox help scaling")
         add_next_step(f"remove {wanted.format_broker_names(wanted.off)} from the inventory")
-        add_next_step("then revoke its certificates: pyinfra INVENTORY deploys/site.py")
+        add_next_step("then revoke its certificates: strongbox run site")

@@ -295,7 +295,7 @@ def _describe_stopped_brokers(desired: DesiredPlacement, observed: ObservedAssig
     stopped = desired.names.keys() - observed.addresses.keys() - {*desired.off}
     if not stopped:
         return ""
-    start = "start it (deploys/unlock.py)"
+    start = "start it (`strongbox run unlock`)"
     if stopped_original := stopped & {*desired.old}:
         stopped = stopped_original
         start = "start it"
@@ -432,7 +432,7 @@ def _describe_unpreservable_settings(assessment: MoveAssessment) -> list[str]:
     """Return the problems of topics whose inherited settings no override can preserve."""
     ambiguous = [
         f"{topic}: its brokers have different defaults for {name}: declare the right value in "
-        "access_topics, and run deploys/access.py"
+        "access_topics, and run `strongbox run access`"
         for topic, settings in assessment.settings.items()
         for name, value in settings.items()
         if value is None

@@ -53,7 +53,9 @@ class OverdueUpdatesCheck:
         )
         steps = []
         if found.kernel or found.stale:
-            steps.append(f"the {'reboot' if found.kernel else 'restart'} by deploys/patch_hosts.py")
+            steps.append(
+                f"the {'reboot' if found.kernel else 'restart'} by `strongbox run patch-hosts`"
+            )
         if found.newer_kernel and not found.kernel:
             steps.append(f"{_BOOT}{found.newer_kernel}")
         if steps:
@@ -91,7 +93,7 @@ class OverdueUpdatesCheck:
     def _advise_reboot(self) -> str:
         """Return the fix for what deploys/patch_hosts.py does not do by itself, if anything."""
         found = self.get_pending_updates()
-        reboot = "run deploys/patch_hosts.py --data patch_reboot=True"
+        reboot = "run `strongbox run patch-hosts --patch-reboot`"
         if found.newer_kernel and not found.kernel:
             return f"; make the newest kernel the boot loader's default, and {reboot}"
         return f"; to restart all units, {reboot}" if found.stale_units else ""

@@ -26,11 +26,11 @@ class PatchSettings(RoleSettings):
     within_days: Annotated[int, _DEADLINE] = Field(
         default=0,
         ge=0,
-        description="Days within which security updates must be installed. deploys/verify.py then "
-        "queries the package mirrors and reports overdue updates. 0 turns the check off.",
+        description="Days within which security updates must be installed. `strongbox run verify` "
+        "then queries the package mirrors and reports overdue updates. 0 turns the check off.",
     )
     reboot: bool = Field(
         default=False,
-        description="Make deploys/patch_hosts.py reboot every host, not only those that do not "
-        "run their newest kernel. For one run: --data patch_reboot=True.",
+        description="Make `strongbox run patch-hosts` reboot every host, not only those that do "
+        "not run their newest kernel. For one run: --data patch_reboot=True.",
     )

@@ -28,7 +28,6 @@ class RedactionSettings(RoleSettings):
     log_days: int = Field(
         default=365,
         ge=0,
-        description="Required retention of the service logs on the host, in days. "
-        "deploys/verify.py reports a log that has lost lines within that period. 0 turns the "
-        "check off.",
+        description="Required retention of the service logs on the host, in days. `strongbox run "
+        "verify` reports a log that has lost lines within that period. 0 turns the check off.",
     )

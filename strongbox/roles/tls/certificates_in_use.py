@@ -107,7 +107,7 @@ def _judge(
     name = records[0].principal if records else external_name or last.subject
     if any(entry.revokes(last.subject, serial, issued_at) for entry in revoked):
         problem = _REVOKED
-        remedy = "give every host the revocation: pyinfra INVENTORY deploys/unlock.py"
+        remedy = "give every host the revocation: strongbox run unlock"
     else:
         problem = _describe_problems(last, now, is_superseded=bool(renewal_times))
         remedy = _advise_on_replacement(name, records, is_superseded=bool(renewal_times))

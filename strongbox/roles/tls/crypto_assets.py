@@ -129,7 +129,7 @@ def list_keystore_inventory_entries(
                 observed.leaf_certificate, f"certificate {name}", purpose, path, protection
             ),
             kind=KeyKind.CERTIFICATE,
-            rotation=f"{RENEW} --data rotate=leaf --data rotate_ca={store.spec.authority}",
+            rotation=f"{RENEW} --rotate leaf --rotate-ca {store.spec.authority}",
         )
         for ca in (*observed.chain[1:], *observed.trusted):
             if ca not in own_cas and (ca in observed.trusted or ca not in chained):
@@ -155,7 +155,7 @@ def list_ca_inventory_entries(
                 describe_ca_key_location(ca),
                 describe_ca_key_protection(ca, services),
             )
-            rotation = f"{RENEW} --data rotate=ca --data rotate_ca={ca.name}"
+            rotation = f"{RENEW} --rotate ca --rotate-ca {ca.name}"
             if authorities.is_rotating(
                 ca.name
             ):  # with rotate=ca, a repeated run would start another

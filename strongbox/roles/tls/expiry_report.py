@@ -20,9 +20,9 @@ from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
 
-SITE = "pyinfra INVENTORY deploys/site.py"
-RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"
-RECOVER = f"{RENEW} --data rotate=recover"
+SITE = "strongbox run site"
+RENEW = "strongbox run rotate-certs"
+RECOVER = f"{RENEW} --rotate recover"
 # Restarting one broker needs a health check, which fails if all the others have expired too.
 EXPIRED = f"{RENEW}, or when all have expired: --data rotate=recover"
 _HAS_EXPIRED = "expired"
@@ -192,7 +192,7 @@ def report_ca_certificates(
         elif problem == _HAS_EXPIRED:
             remedy = RECOVER
         else:
-            remedy = f"{RENEW} --data rotate=ca --data rotate_ca={name}"
+            remedy = f"{RENEW} --rotate ca --rotate-ca {name}"
         label = f"{name} g{authority.generation}"
         yield CertificateStatus(
             CertificateLocation.AUTHORITY,

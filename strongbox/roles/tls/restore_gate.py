@@ -62,13 +62,17 @@ def open_restore_gate(deploy: str, scope: RevocationScope, certificates: HostCer
 
 @operation()
 def _close() -> Commands:
-    report_change("admit only super users until deploys/site.py and deploys/access.py have run")
+    report_change(
+        "admit only super users until `strongbox run site` and `strongbox run access` have run"
+    )
     yield CallCommand(host_call(begin_restore))
 
 
 @operation()
 def _open(deploy: str, others: list[str]) -> Commands:
-    report_change(f"await only deploys/{others[0]}.py" if others else "admit applications again")
+    report_change(
+        f"await only `strongbox run {others[0]}`" if others else "admit applications again"
+    )
     yield FunctionCommand(_record_finished_deploy, (deploy,), {})
 
 
@@ -81,5 +85,5 @@ def _record_finished_deploy(state: Any, host: Any, deploy: str) -> bool:
         return fail_operation(state, host, describe_unenforced_revocations(listed)[0])
     for name in RESTORE_DEPLOYS:
         if name in listed.restore_awaits:
-            add_next_step(f"admit the applications: pyinfra INVENTORY deploys/{name}.py")
+            add_next_step(f"admit the applications: strongbox run {name}")
     return True

@@ -44,7 +44,9 @@ def check_revoked_certificates(it: CheckInput) -> CheckResult:
         if not observed.lagging:
             break
     plan = get_revocation_plan(it.scope, it.certificates)
-    findings = [f"it {line}: run deploys/site.py" for line in plan.plan_host(name, observed)[0]]
+    findings = [
+        f"it {line}: run `strongbox run site`" for line in plan.plan_host(name, observed)[0]
+    ]
     findings += describe_unenforced_revocations(observed)
     if name in it.scope.brokers:
         findings += [*plan.problems, *plan.stale, *it.describe_unrevoked()]

@@ -206,7 +206,7 @@ def withhold_unenforced_crls(plan: RevocationPlan, seen: Mapping[str, HostRevoca
             del plan.crls[key]
             plan.problems.append(
                 f"a CRL of {key.split()[0]} is new to the brokers, and is not deployed from a "
-                "folder that may be out of date: run `git pull`, or deploys/site.py"
+                "folder that may be out of date: run `git pull`, or `strongbox run site`"
             )
 
 
@@ -279,7 +279,7 @@ def _report_unanchored_entries(
 def _report_unfinished_restore(plan: RevocationPlan, seen: Mapping[str, HostRevocations]) -> None:
     names = sorted(name for name, listed in seen.items() if listed.restore_awaits)
     awaited = {deploy for name in names for deploy in seen[name].restore_awaits}
-    commands = [f"deploys/{deploy}.py" for deploy in RESTORE_DEPLOYS if deploy in awaited]
+    commands = [f"`strongbox run {deploy}`" for deploy in RESTORE_DEPLOYS if deploy in awaited]
     if commands:
         plan.stale.append(
             f"the restore of {abbreviate(names)} is unfinished, so applications are denied: run "
@@ -354,7 +354,7 @@ def _add_crls(
     if due < plan.now:
         plan.stale.append(
             f"a CRL of {listener} is stale since {due:%Y-%m-%d %H:%M} UTC, and stays enforced: "
-            f"download {', '.join(files)} again, then run pyinfra INVENTORY deploys/rotate_certs.py"
+            f"download {', '.join(files)} again, then run `strongbox run rotate-certs`"
         )
 
 
@@ -381,7 +381,7 @@ def describe_unenforced_revocations(
         lines += [
             Problem(
                 f"{unit} is starting, or runs the classes of an earlier release, which accept "
-                "revoked certificates: run pyinfra INVENTORY deploys/site.py",
+                "revoked certificates: run `strongbox run site`",
                 names_its_fix=True,
             )
             for unit in units

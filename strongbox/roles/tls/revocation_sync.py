@@ -148,7 +148,7 @@ def _update_host(state: Any, host: Any, call: HostCall[HostRevocations]) -> bool
     for unit in lagging:  # no failure, as this run may be the one that restarts it
         add_next_step(
             f"{unit} on {host.name} had not loaded the revoked certificates: check that with "
-            "strongbox status INVENTORY"
+            "strongbox status -i INVENTORY"
         )
     return True
 
@@ -165,7 +165,7 @@ def _update_local_copy(plan: RevocationPlan) -> bool:
         revoked_certificates.remember_revocations(plan.scope.folder, plan.unlisted)
         add_next_step(
             "get the revocations that the hosts have: run `git pull` or, if nobody has committed "
-            "them, deploys/site.py"
+            "them, `strongbox run site`"
         )
     except revoked_certificates.RevokedCertificatesError as error:
         add_next_step(str(error))

@@ -36,7 +36,7 @@ from strongbox.roles.volumes.keys import header_authentication
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.token import Purpose, Token
 
-_ROTATE_DUE = "pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=due"
+_ROTATE_DUE = "strongbox run rotate-volume-keys --volumes-rotate due"
 _KINDS = {Purpose.VOLUME: KeyKind.MACHINE, Purpose.RECOVERY: KeyKind.RECOVERY}
 _RECOVERY_BITS = 256
 
@@ -57,8 +57,7 @@ def list_luks_key_inventory_entries(volume: LuksVolume, header: LuksHeader) -> I
         protection="the keyslots",
         kind=KeyKind.VOLUME,
         created=_get_key_creation_date(pin, pin.volume_key),
-        rotation="pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
-        f"volumes_reencrypt_confirm={volume.name}",
+        rotation=f"strongbox run reencrypt-volumes --volumes-reencrypt-confirm {volume.name}",
     )
     for purpose in Purpose:
         for index, token in enumerate(header.keyslots_and_tokens.bound(purpose)):

@@ -47,13 +47,13 @@ def find_keys_needing_rewrap(
     if not all(custody.is_current(token.wrapped) for token in tokens if token.wrapped):
         findings.append(
             "its machine key is not wrapped for the declared recipients or key, so former ones "
-            "can still unwrap it: run deploys/rotate_volume_keys.py"
+            "can still unwrap it: run `strongbox run rotate-volume-keys`"
         )
     if not host.key_backup_store.is_current(volume.make_encryption_context("")):
         findings.append(
             "its key backups are not wrapped for the declared recipients or key: run `strongbox "
-            "custody rewrap`, or after removing a recipient, deploys/rotate_volume_keys.py --data "
-            "volumes_rotate=all"
+            "custody rewrap`, or after removing a recipient, `strongbox run rotate-volume-keys "
+            "--volumes-rotate all`"
         )
     return findings
 
@@ -75,9 +75,9 @@ def check_ebs_kms_keys(name: str, host: VolumesHost, kms_key: str) -> CheckResul
     """Compare the KMS keys that deploys/ebs.py recorded on the host with ``ebs_kms_key``."""
     keys = read_recorded_ebs_kms_keys(name, host)
     findings = [
-        f"{volume} is encrypted with {key}, not with ebs_kms_key: run deploys/ebs_reencrypt.py"
+        f"{volume} is encrypted with {key}, not with ebs_kms_key: run `strongbox run ebs-reencrypt`"
         if key
-        else f"{volume} is not verified as encrypted: run deploys/ebs.py"
+        else f"{volume} is not verified as encrypted: run `strongbox run ebs`"
         for volume, key in keys.items()
         if not key or kms_key not in ("", key)
     ]

@@ -61,8 +61,8 @@ def explain_undeclared_growth(volume: DesiredVolume, seen: ObservedDisk) -> str:
         return ""
     return (
         f"volume {volume.name!r}: {settings.device} has {seen.size / GIB:.3f} GiB, more than "
-        f"max_gib ({settings.max_gib:g}): raise its size in volumes_layout, then deploys/site.py "
-        "grows the volume; a volume never shrinks"
+        f"max_gib ({settings.max_gib:g}): raise its size in volumes_layout, then `strongbox run "
+        "site` grows the volume; a volume never shrinks"
     )
 
 
@@ -72,7 +72,7 @@ def explain_missing_growth(volume: DesiredVolume, seen: ObservedDisk) -> str:
     if not has_volume_in_use(volume, seen) or seen.size / GIB >= settings.min_gib:
         return ""
     enlarge = (
-        "enlarge it with deploys/ebs.py"
+        "enlarge it with `strongbox run ebs`"
         if settings.ebs_volume
         else "enlarge it ('Grow a volume' in `strongbox help volumes`)"
     )

@@ -45,5 +45,5 @@ def list_volume_keys(
 
 def _describe_ebs_kms_key(ebs_volume: str, arn: str, ask: bool) -> Iterator[Asset]:
     if not ARN.fullmatch(arn):
-        raise InspectionError(f"no KMS key is recorded for {ebs_volume}: run deploys/ebs.py")
+        raise InspectionError(f"no KMS key is recorded for {ebs_volume}: run `strongbox run ebs`")
     yield shared_kms_key(InventoryKeyUse("EBS key", "wraps EBS's data keys", KeyKind.EBS, ask), arn)

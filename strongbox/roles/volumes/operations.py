@@ -64,8 +64,7 @@ OLDER_SNAPSHOTS = (
 )
 
 _CLOSED = (
-    "existing volumes are closed, so their data cannot be read: run pyinfra INVENTORY "
-    "deploys/unlock.py first"
+    "existing volumes are closed, so their data cannot be read: run `strongbox run unlock` first"
 )
 
 
@@ -202,7 +201,7 @@ def check_all_volumes_unlocked(hosts: Hosts) -> None:
         advice = _CLOSED
         if confirmed := hosts[locked[0]].settings.wipe_confirm:  # or unlock refuses that disk
             option = plan.format_wipe_option(confirmed)
-            advice = advice.replace("deploys/unlock.py", f"deploys/unlock.py {option}")
+            advice = advice.replace("strongbox run unlock", f"strongbox run unlock {option}")
         raise OperationError(f"{', '.join(locked)}: {advice}")
 
 
@@ -269,7 +268,7 @@ def find_size_deviations(volumes: VolumesHost, looked: ObservedVolumes) -> list[
     fill.
     """
     growing = [
-        f"volume {name!r} does not fill its disk: run deploys/site.py, which grows it"
+        f"volume {name!r} does not fill its disk: run `strongbox run site`, which grows it"
         for name in _plan_growth_of_volumes(volumes, looked)
     ]
     return [*_list_size_mismatches(volumes, looked), *growing]
@@ -451,7 +450,7 @@ def _skip_new_volumes(mount_plan: _MountPlan) -> _MountPlan:
     why = "is to be formatted" if has_confirmation else "was never set up"
     steps = dict(mount_plan.steps)
     for volume in mount_plan.new_volumes:
-        host.log(f"volume {volume.name!r} {why}: skipped; run deploys/site.py for it")
+        host.log(f"volume {volume.name!r} {why}: skipped; run `strongbox run site` for it")
         steps[volume.name] = []
     return replace(mount_plan, steps=steps, blocks={})
 

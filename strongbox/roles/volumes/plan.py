@@ -37,6 +37,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from strongbox.operator_io.problem import Problem
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
@@ -149,7 +150,7 @@ Reasons = Sequence[tuple[object, VolumeRefusalReason, str]]
 
 
 def format_wipe_option(confirmed: str) -> str:
-    return f"--data {shlex.quote(f'volumes_wipe_confirm={confirmed}')}"
+    return format_option("volumes_wipe_confirm", confirmed)
 
 
 @dataclass(frozen=True)
@@ -224,9 +225,7 @@ class VolumeRefusal:
         option = format_wipe_option(",".join(values))
         if self.replaces:
             deploys = ("unlock", "site") if self.is_host_locked else ("site",)
-            command = " && ".join(
-                f"pyinfra INVENTORY deploys/{deploy}.py {option}" for deploy in deploys
-            )
+            command = " && ".join(f"strongbox run {deploy} {option}" for deploy in deploys)
             start = f"start with an empty volume: `{command}`"
             if self.volume.has_only_copy:
                 return f"{alternative} or {_ONLY_COPY}{IF_DATA_IS_LOST}{start}"

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from enum import Enum
 
-_RESTORE = (
-    "restore the header: pyinfra INVENTORY deploys/restore_header.py --data "
-    "volumes_restore={host}/{name}"
-)
+_RESTORE = "restore the header: strongbox run restore-header --volumes-restore {host}/{name}"
 SUBSTITUTION_PAGE = "see 'Replace a substituted disk' in strongbox help volume-keys"
 IF_REPLICATED = "if other hosts have replicas of its data"
 _STOP_AND_CLOSE = (
-    "stop the services that use it now, and close it: run `{close}` on the host, then pyinfra "
-    f"INVENTORY deploys/unlock.py, which opens it or prints the next step ({SUBSTITUTION_PAGE})"
+    "stop the services that use it now, and close it: run `{close}` on the host, then strongbox "
+    f"run unlock, which opens it or prints the next step ({SUBSTITUTION_PAGE})"
 )
 
 
@@ -56,8 +53,8 @@ class VolumeRefusalReason(Enum):
     )
     REENCRYPTING = (
         "it is being re-encrypted",
-        "wait until that has ended, then finish it with deploys/reencrypt_volumes.py --data "
-        "volumes_reencrypt_confirm={host}/{name}",
+        "wait until that has ended, then finish it with `strongbox run reencrypt-volumes "
+        "--volumes-reencrypt-confirm {host}/{name}`",
     )
     MAPPING_ELSEWHERE = (
         "/dev/mapper/{mapping} is open on {detail}",
@@ -171,7 +168,7 @@ class VolumeRefusalReason(Enum):
     )
     EBS_UNVERIFIED = (
         "{detail} is not in /etc/strongbox/ebs-verified, so it may be unencrypted",
-        "run deploys/ebs.py, which verifies it",
+        "run `strongbox run ebs`, which verifies it",
     )
     EBS_OTHER_DISK = (
         "{device} has the serial number {detail}: it is not the EBS volume {ebs_volume}",

@@ -107,7 +107,7 @@ class Volume(Settings):
         description="Stable path of the disk, partition or LVM volume, such as /dev/disk/by-id/…."
     )
     min_gib: float = Field(
-        ge=0, description="Minimum size in GiB. deploys/site.py refuses a smaller device."
+        ge=0, description="Minimum size in GiB. `strongbox run site` refuses a smaller device."
     )
     max_gib: float = Field(
         gt=0,
@@ -179,15 +179,15 @@ class VolumesSettings(RoleSettings):
     )
     unlock: Literal["operator", "boot"] = Field(
         default="operator",
-        description="Who unlocks the LUKS volumes after a reboot: `operator` (with "
-        "deploys/unlock.py; the host stores no usable key) or `boot` (the host itself, through "
-        "a key service).",
+        description="Who unlocks the LUKS volumes after a reboot: `operator` (with `strongbox run "
+        "unlock`; the host stores no usable key) or `boot` (the host itself, through a key "
+        "service).",
     )
     unlock_on_ssh_key: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Weaker: deploys/unlock.py does not ask a locked host without a TPM for the "
-        "fingerprint on its console. Whoever has copies of its root disk and its volumes, and "
+        description="Weaker: `strongbox run unlock` does not ask a locked host without a TPM for "
+        "the fingerprint on its console. Whoever has copies of its root disk and its volumes, and "
         "takes its address, then receives their keys. For hosts without a console.",
     )
     unlock_identity: str = Field(
@@ -231,15 +231,15 @@ class VolumesSettings(RoleSettings):
 
     rotate: Literal["machine", "recovery", "all", "due"] = Field(
         default="machine",
-        description="Which LUKS keyslot keys deploys/rotate_volume_keys.py replaces: the machine "
-        "keys, the recovery keys, both, or those that are due by evidence_cryptoperiod_days. For "
-        "one run: --data volumes_rotate=all.",
+        description="Which LUKS keyslot keys `strongbox run rotate-volume-keys` replaces: the "
+        "machine keys, the recovery keys, both, or those that are due by "
+        "evidence_cryptoperiod_days. For one run: --data volumes_rotate=all.",
     )
     keyslot_confirm: str = Field(
         default="",
-        description="Confirms that deploys/rotate_volume_keys.py may remove a keyslot that holds "
-        "neither the machine key nor the recovery key. For one run, never in group_data: --data "
-        "volumes_keyslot_confirm=HOST/VOLUME/NUMBER.",
+        description="Confirms that `strongbox run rotate-volume-keys` may remove a keyslot that "
+        "holds neither the machine key nor the recovery key. For one run, never in group_data: "
+        "--data volumes_keyslot_confirm=HOST/VOLUME/NUMBER.",
     )
     header_confirm: Annotated[str, AfterValidator(_validate_volume_list)] = Field(
         default="",
@@ -251,30 +251,31 @@ class VolumesSettings(RoleSettings):
     snapshot_confirm: str = Field(
         default="",
         description="The cluster's name, to confirm that its disks were restored from snapshots: "
-        "deploys/unlock.py replaces their outdated LUKS headers, and starts no service. For one "
-        "run, never in group_data: --data volumes_snapshot_confirm=CLUSTER.",
+        "`strongbox run unlock` replaces their outdated LUKS headers, and starts no service. For "
+        "one run, never in group_data: --data volumes_snapshot_confirm=CLUSTER.",
     )
     reencrypt_confirm: str = Field(
         default="",
-        description="The volume that deploys/reencrypt_volumes.py re-encrypts with a new volume "
-        "key. For one run, never in group_data: --data volumes_reencrypt_confirm=HOST/VOLUME.",
+        description="The volume that `strongbox run reencrypt-volumes` re-encrypts with a new "
+        "volume key. For one run, never in group_data: --data "
+        "volumes_reencrypt_confirm=HOST/VOLUME.",
     )
     restore: str = Field(
         default="",
-        description="The volume whose LUKS header deploys/restore_header.py restores from its "
-        "backup. For one run, never in group_data: --data volumes_restore=HOST/VOLUME.",
+        description="The volume whose LUKS header `strongbox run restore-header` restores from "
+        "its backup. For one run, never in group_data: --data volumes_restore=HOST/VOLUME.",
     )
     erase_confirm: str = Field(
         default="",
-        description="Serial number or LUKS UUID of the disk that deploys/erase_volumes.py erases "
-        "irreversibly (crypto-erase). For one run, never in group_data: --data "
+        description="Serial number or LUKS UUID of the disk that `strongbox run erase-volumes` "
+        "erases irreversibly (crypto-erase). For one run, never in group_data: --data "
         "volumes_erase_confirm=DISK.",
     )
     decommission: bool = Field(
         default=False,
-        description="The host whose disk deploys/erase_volumes.py erases gets no new one: also "
-        "disable all its services, and remove the boot entries of all its volumes, its boot unlock "
-        "service and its host credential. For one run: --data volumes_decommission=True.",
+        description="The host whose disk `strongbox run erase-volumes` erases gets no new one: "
+        "also disable all its services, and remove the boot entries of all its volumes, its boot "
+        "unlock service and its host credential. For one run: --data volumes_decommission=True.",
     )
 
     @model_validator(mode="after")

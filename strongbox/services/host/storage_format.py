@@ -47,7 +47,7 @@ def format_storage(storage: NodeStorage, id_source: QuorumClient | ZookeeperClie
         if subprocess.run(["mountpoint", "-q", mount], check=False).returncode:
             raise CallError(
                 f"{os.uname().nodename}: {storage.user} is not started, as a volume it needs is "
-                "not mounted: run deploys/unlock.py, or deploys/site.py when it is new"
+                "not mounted: run `strongbox run unlock`, or `strongbox run site` when it is new"
             )
     if isinstance(id_source, QuorumClient):
         cluster_id = fetch_cluster_id(id_source)

@@ -108,8 +108,8 @@ def read_cluster_id(nodes: ClusterZnodes) -> str:
         raise CallError(
             "ZooKeeper's metadata was already migrated to KRaft controllers, and new controllers "
             "would erase it: restore the data of a majority of the controllers or, if the brokers "
-            "are still connected to ZooKeeper, roll back first: deploys/migrate_to_kraft.py --data "
-            "migrate_rollback=True"
+            "are still connected to ZooKeeper, roll back first: `strongbox run migrate-to-kraft "
+            "--migrate-rollback`"
         )
     return str(nodes.read_json("cluster/id")["id"])
 

@@ -408,7 +408,7 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str) -> dict[str, An
             if log := fetch_usage_log(inventory.get_host(server.name), file):
                 logs.append(log)
             else:
-                unknown.append(f"{host} did not report client activity: run deploys/site.py")
+                unknown.append(f"{host} did not report client activity: run `strongbox run site`")
         except HostCallError as error:
             unknown.append(f"{host} did not report client activity: {error.reason}")
     if unknown:

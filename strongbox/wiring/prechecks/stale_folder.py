@@ -221,8 +221,8 @@ def _refuse_or_warn(
         )
         if not _list_evidence(results, [_Newer.COMMIT]):
             advice += (
-                ". To roll back, or if the history was rewritten, add it to one run of "
-                "deploys/site.py"
+                ". To roll back, or if the history was rewritten, add it to one run of `strongbox "
+                "run site`"
             )
         raise OperationError("\n    ".join([_PULL, *harmful, advice]))
     elif lines or (unproven := [result.name for result in results if _may_be_ahead(result)]):

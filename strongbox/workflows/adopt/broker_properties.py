@@ -16,8 +16,9 @@ from strongbox.services.broker_defaults import load_broker_defaults
 CLASSES = re.compile(r".*(class|reporters|interceptors).*")
 _JOINS = "replaced by kafka_joins and the new hosts' own settings"
 _DECLARE_FOR_TOPICS = (
-    "a topic without its own value gets a different one from each old broker: after run 1, declare "
-    "the topic's value in access_topics and run deploys/access.py, or run 2 refuses to move it"
+    "a topic without its own value gets a different one from each old broker: after run 1, "
+    "declare the topic's value in access_topics and run `strongbox run access`, or run 2 refuses "
+    "to move it"
 )
 _REPLACED = (
     (r"(advertised\.)?(listeners|port|host\.name)|listener\.security\.protocol\.map"

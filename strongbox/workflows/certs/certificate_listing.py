@@ -98,9 +98,7 @@ def _read_host_certificates(host: Any, context: HostContext) -> _ObservedCertifi
     if disk and not disk.files and not context.volumes.settings.unencrypted:
         volumes = make_volume_state_probe(context.volumes).run_on(host, _ignore_errors=True)
         if volumes and (locked := list_locked_volumes(context, volumes)):
-            raise NoResponseError(
-                f"locked: volume {', '.join(locked)}: run pyinfra INVENTORY deploys/unlock.py"
-            )
+            raise NoResponseError(f"locked: volume {', '.join(locked)}: run `strongbox run unlock`")
     return disk, make_handshake_probe(certificates).run_on(host, _ignore_errors=True)
 
 

@@ -33,7 +33,6 @@ from strongbox_messages import load_properties
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.suggested_commands import rewrite_data_as_flags
 from strongbox.workflows.messages.key_usage import ERRORS, TIMEOUT, format_client_error, main
 
 # An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer
@@ -602,8 +601,7 @@ def _prepare_worker_resume(
     if not offsets:
         return start_command
     _write_offsets_file(file, {"offsets": offsets, "target_ends": ends})
-    command = f"{start_command} --data {shlex.quote(f'connectors_offsets={file.parent}')}"
-    return rewrite_data_as_flags(command) if command.startswith("strongbox") else command
+    return f"{start_command} --data {shlex.quote(f'connectors_offsets={file.parent}')}"
 
 
 def _write_offsets_file(file: Path, content: Mapping[str, object]) -> None:

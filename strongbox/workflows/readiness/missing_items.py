@@ -191,7 +191,7 @@ def _conclude(item: Item, problems: Sequence[str], steps: Sequence[Step]) -> Ite
 
 
 def _run(deploy: str, options: str = "") -> Command:
-    return _with_inventory(f"strongbox run {deploy} {options}".rstrip())
+    return Command(f"strongbox run {deploy} {options}".rstrip())
 
 
 def _with_inventory(line: str) -> Command:
@@ -372,7 +372,7 @@ def _refine_key_tests(found: _Assessment) -> None:
             elif has_changed is None:
                 found.question = (
                     f"The keys of {name} changed on the day of their test, {dates[name]}. Did "
-                    "every key holder run `strongbox run try-keys -i INVENTORY` after the change?"
+                    "every key holder run `strongbox run try-keys` after the change?"
                 )
         if untested and not is_installed:
             found.problems = ["no volume is set up yet"]

@@ -342,8 +342,8 @@ def _find_client(cluster: Cluster, principal: str, now: datetime.datetime) -> _C
     _reject_cluster_principal(cluster, principal, own, is_client=is_client)
     if principal.endswith("@metrics"):
         raise RevokeError(
-            f"node_exporter checks no revocations: run `{ROTATE} --data rotate_ca=cluster --data "
-            f"rotate_cut_off={principal}`"
+            f"node_exporter checks no revocations: run `{ROTATE} --rotate-ca cluster "
+            f"--rotate-cut-off {principal}`"
         )
     if not is_client:
         issued_client_certs.get_client_by_principal(issued, principal)  # refuses the unknown name
@@ -529,8 +529,9 @@ def _select_serial(
     found = possible & {*listed, *of_known}
     if not (found or unrecorded):
         raise RevokeError(
-            f"no certificate {serial} of {client.principal} is recorded or in use: compare it with "
-            "`strongbox certs INVENTORY`, and if it is right, add --unrecorded. Nothing was changed"
+            f"no certificate {serial} of {client.principal} is recorded or in use: compare it "
+            "with `strongbox certs -i INVENTORY`, and if it is right, add --unrecorded. Nothing "
+            "was changed"
         )
     return possible if unrecorded else found
 

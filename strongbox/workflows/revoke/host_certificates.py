@@ -77,9 +77,9 @@ _READ = (
     host_call(read_clock).within(_LIMIT_S),
 )
 _MAX_HOSTS_TRIED = 3
-_SITE = "pyinfra INVENTORY deploys/site.py"
+_SITE = "strongbox run site"
 UNCHANGED = "Nothing was changed"
-ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+ROTATE = "strongbox run rotate-certs --rotate ca"
 _FINISH_REMOVAL = (
     "run `git pull`, or finish its removal. If it is an intruder, add --force to `strongbox "
     f"revoke`. {UNCHANGED}"
@@ -319,7 +319,7 @@ def _store_in_metadata(hosts: HostConnections, plan: RevocationPlan, names: Sequ
     try:
         hosts.query_first_available(brokers[:_MAX_HOSTS_TRIED], store)
     except NoResponseError as error:
-        cause = str(error).partition("\n")[0].partition("; run deploys/access.py")[0]
+        cause = str(error).partition("\n")[0].partition("; run `strongbox run access`")[0]
         return cause or "no broker's host answers"
     return ""
 
@@ -377,7 +377,7 @@ def _select_kept_certificates(
         if subject in applications:
             warnings.append(
                 f"{subject} stays valid, as an application shares it: to end a worker's copy, run "
-                f"`{ROTATE} --data rotate_ca=clients`"
+                f"`{ROTATE} --rotate-ca clients`"
             )
         else:
             subjects.append(subject)
@@ -649,7 +649,7 @@ def _query_members(
     except NoResponseError as error:
         reason = str(error).partition("\n")[0] or "no host answers"
         raise RevokeError(
-            f"{suspicion}, which could not be listed ({reason}): see `strongbox status INVENTORY` "
-            f"or, if it has left, add --force. {UNCHANGED}"
+            f"{suspicion}, which could not be listed ({reason}): see `strongbox status -i "
+            f"INVENTORY` or, if it has left, add --force. {UNCHANGED}"
         ) from None
     return members

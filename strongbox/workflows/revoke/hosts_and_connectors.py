@@ -162,7 +162,7 @@ def _find_connector(
         raise RevokeError(f"{name[:80]!r} is not a connector's name: check it. {UNCHANGED}")
     if name in list_applications(cluster, now):
         fix = (
-            f"renew it, and run `{ROTATE} --data rotate_ca=clients`"
+            f"renew it, and run `{ROTATE} --rotate-ca clients`"
             if name in declared
             else "leave out --connector"
         )

@@ -356,7 +356,7 @@ def _block_on_connect_workers(
         "this again once its host is reachable"
         if isinstance(answer, NoResponseError)
         else f"{name}: the worker is starting, or was installed by an earlier release, which "
-        "accepts every operator: run `pyinfra INVENTORY deploys/site.py`, then this again"
+        "accepts every operator: run `strongbox run site`, then this again"
         for name, answer in answers.items()
         if answer is not True and name not in skipped
     ]
@@ -446,7 +446,7 @@ def _apply_acl_change(
         )[0]
     except NoResponseError as reasons:
         # The call's own advice is for a deploy, and would not finish this command.
-        causes = re.sub("; run deploys/access.py.*", "", str(reasons))
+        causes = re.sub("; run `strongbox run access`.*", "", str(reasons))
         raise RevokeError(
             "the DENY ACLs could not be changed: check that these hosts are reachable and that "
             f"the brokers and the controllers or ZooKeeper run, then run this again:\n{causes}"
@@ -524,11 +524,11 @@ def _check_takeover_enforces_acls(
     if not unconfirmed:
         return
     if exempting:
-        remedy = "finish the takeover with `pyinfra INVENTORY deploys/adopt.py`"
+        remedy = "finish the takeover with `strongbox run adopt`"
     elif len(responses) < len(servers):
         remedy = "make every host reachable"
     else:
-        remedy = "apply the pending restart with `pyinfra INVENTORY deploys/site.py`"
+        remedy = "apply the pending restart with `strongbox run site`"
     raise RevokeError(
         f"{principal} may keep its access through {', '.join(unconfirmed)}, where the "
         f"takeover is not known to have switched ACLs on: {remedy}, then run this command again"
@@ -560,8 +560,8 @@ def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> dict
         return {name: answers.get(name) for name in probes if is_operator and name not in responses}
     acls = "DENY ACLs would have no effect" if dry else "the DENY ACLs now in place have no effect"
     raise RevokeError(
-        f"{principal} {problem}. For a super user, {acls}: run "
-        "`pyinfra INVENTORY deploys/site.py`, then this command again"
+        f"{principal} {problem}. For a super user, {acls}: run `strongbox run site`, then this "
+        "command again"
     )
 
 
@@ -574,20 +574,21 @@ def check_revocable(cluster: Cluster, name: str, principal: str) -> None:
             f"{principal} is a super user, so ACLs cannot block it. Replace its certificate:\n"
             f"strongbox clients renew -i INVENTORY --operator {name}\n"
             f"strongbox revoke -i INVENTORY {principal} --superseded\n"
-            f"Or rotate its CA: {ROTATE} --data rotate_ca=cluster --data rotate_cut_off={principal}"
+            f"Or rotate its CA: {ROTATE} --rotate-ca cluster --rotate-cut-off {principal}"
         )
     if is_super or principal.endswith("@metrics"):
         description = "a super user" if is_super else "not a Kafka principal"
         raise RevokeError(
             f"{principal} is {description}, so ACLs cannot block it. Rotate the CA of its "
-            f"certificate:\n{ROTATE} --data rotate_ca=cluster --data rotate_cut_off={principal}"
+            "certificate:\n"
+            f"{ROTATE} --rotate-ca cluster --rotate-cut-off {principal}"
         )
     if any(settings.plaintext_listener_ports for settings in brokers):
         raise RevokeError(
             "ACLs block nobody until the old cluster's ports are closed (kafka_joins). Rotate the "
-            f"CA of the principal's certificate:\n{ROTATE} --data "
-            f"rotate_ca={'cluster' if '@' in principal else 'clients'} --data "
-            f"rotate_cut_off={principal}"
+            "CA of the principal's certificate:\n"
+            f"{ROTATE} --rotate-ca {'cluster' if '@' in principal else 'clients'} "
+            f"--rotate-cut-off {principal}"
         )
     if any(principal in (node.name, node.common.hostname) for node in cluster.nodes.values()):
         raise RevokeError(
@@ -618,7 +619,7 @@ def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
         if revoked.declared:
             steps += [
                 f"remove {revoked.principal} from access_acls",
-                "pyinfra INVENTORY deploys/access.py",
+                "strongbox run access",
             ]
         return steps
     new_principal = "NEW_NAME" + revoked.principal.removeprefix(revoked.principal.partition("@")[0])
@@ -642,7 +643,7 @@ def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
         )
     if steps:
         steps += [
-            "pyinfra INVENTORY deploys/site.py",
+            "strongbox run site",
             *(
                 f"strongbox clients issue -i INVENTORY NEW_NAME --listener {listener}"
                 for listener in revoked.listeners
@@ -654,13 +655,13 @@ def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
     if revoked.declared:
         steps += [
             f"declare {new_principal} in access_acls in place of {revoked.principal}",
-            "pyinfra INVENTORY deploys/access.py",
+            "strongbox run access",
         ]
     else:
         allowed = [acl for acl in revoked.before if acl.allows]
         if entry := build_acl_entries(allowed, {}).get(revoked.principal):
             steps += [
                 f"add to access_acls: {new_principal!a}: {entry!a}",
-                "pyinfra INVENTORY deploys/access.py",
+                "strongbox run access",
             ]
     return steps

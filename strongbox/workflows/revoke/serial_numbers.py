@@ -63,7 +63,8 @@ def parse_serial(text: str) -> TypedSerial:
     if not values:
         raise OperatorError(
             f"--serial: {text[:80]!r} is not a hexadecimal serial number, nor a decimal one: take "
-            "it in full from `strongbox certs INVENTORY` or `openssl x509 -noout -serial -in FILE`"
+            "it in full from `strongbox certs -i INVENTORY` or `openssl x509 -noout -serial -in "
+            "FILE`"
         )
     # No tool prints a decimal number with separators or leading zeros.
     if re.fullmatch(r"[1-9][0-9]+", number) and not (label and label["hex"]):

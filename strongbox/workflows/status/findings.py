@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from strongbox.operator_io.problem import Problem
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.pki.certificate_profiles import CLOCK_SKEW
 from strongbox.roles.kafka.restart_safety import (
@@ -38,7 +39,7 @@ from strongbox.wiring.membership import (
     select_undeclared_brokers,
 )
 
-UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
+UNLOCK = "strongbox run unlock"
 _FULL_DISK_PAGE = "'When a disk is full' in `strongbox help outages`"
 _GROW_PAGE = "'Grow a volume' in `strongbox help volumes`"
 _PULL = "git pull"
@@ -382,7 +383,7 @@ def _merge_hosts(findings: Sequence[Finding]) -> list[Finding]:
 
 def _without_dead_hosts(status: ClusterStatus, command: str) -> str:
     skipped = ",".join(filter(None, [_join_dead_hosts(status), *status.list_names(*_REVOKED)]))
-    return f"{command} --data skip_hosts={skipped}" if skipped else command
+    return f"{command} --skip-hosts {skipped}" if skipped else command
 
 
 def _once_all_are_back(status: ClusterStatus, command: str) -> str:
@@ -411,8 +412,8 @@ def _may_be_restored(status: ClusterStatus) -> bool:
 
 def _advise_restore(status: ClusterStatus) -> str:
     return (
-        "if the disks are from snapshots (`strongbox help backup`), begin with: "
-        f"{UNLOCK} --data volumes_snapshot_confirm={status.name}"
+        f"if the disks are from snapshots (`strongbox help backup`), begin with: {UNLOCK} "
+        f"--volumes-snapshot-confirm {status.name}"
     )
 
 
@@ -471,7 +472,8 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
             yield Finding("host.identity", "critical", [host.name], host.unknown, host.identity_fix)
         if host.unreachable:
             fix = (
-                f"meanwhile, add --data skip_hosts={_join_dead_hosts(status)} to deploys; bring "
+                f"meanwhile, add {format_option('skip_hosts', _join_dead_hosts(status))} to "
+                "deploys; bring "
                 f"the host back, then: {UNLOCK}"
             )
             if _has_no_replicas(status, host):
@@ -700,8 +702,8 @@ def _find_unfinished_key_changes(status: ClusterStatus, host: HostStatus) -> Ite
     for volume in host.reencrypting:
         problem = f"the re-encryption of volume {volume.partition('/')[2]} is not finished"
         fix = (
-            "if it is no longer running: pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
-            f"volumes_reencrypt_confirm={volume}"
+            "if it is no longer running: strongbox run reencrypt-volumes "
+            f"--volumes-reencrypt-confirm {volume}"
         )
         yield Finding(
             "volume.reencryption", "warning", [host.name], problem, _once_all_are_back(status, fix)
@@ -709,8 +711,8 @@ def _find_unfinished_key_changes(status: ClusterStatus, host: HostStatus) -> Ite
     if kinds := host.unrotated_keys:
         problem = f"a rotation has not replaced the volumes' {' and '.join(kinds)} keys"
         fix = (
-            "pyinfra INVENTORY deploys/rotate_volume_keys.py --data "
-            f"volumes_rotate={'all' if len(kinds) > 1 else kinds[0]}"
+            "strongbox run rotate-volume-keys --volumes-rotate "
+            f"{'all' if len(kinds) > 1 else kinds[0]}"
         )
         yield Finding(
             "volume.rotation", "warning", [host.name], problem, _once_all_are_back(status, fix)
@@ -725,7 +727,7 @@ def _advise_on_rotation(status: ClusterStatus) -> str:
     if status.awaits_siem:
         ca_id, file = status.awaits_siem
         steps.append(f"add {file} to the CAs that the SIEM trusts")
-        command += f" --data rotate_siem_trusts={ca_id}"
+        command += f" --rotate-siem-trusts {ca_id}"
     return "; then, ".join([*steps, _once_all_are_back(status, command)])
 
 

@@ -574,7 +574,7 @@ def _list_revocation_problems(
     members = {standing.name for standing in select(standings, Membership.MEMBER)}
     revoked = [
         f"the certificate {item.name} on {item.host} is revoked: find out who listed it, then run "
-        f"{expiry_report.RENEW} --data rotate=leaf --data rotate_again_after_minutes=0"
+        f"{expiry_report.RENEW} --rotate leaf --rotate-again-after-minutes 0"
         for item in certificates
         if item.host in members
         and item.certificate

@@ -201,5 +201,5 @@ def _find_untested_volumes(cluster: Cluster) -> Iterator[str]:
         if missed := [name for name, day in dates.items() if (last - day).days > 1]:
             yield (
                 f"the key test of {holder} on {last} did not include {abbreviate(missed, 3)}: "
-                "pyinfra INVENTORY deploys/try_keys.py"
+                "strongbox run try-keys"
             )

@@ -188,7 +188,7 @@ def check_authorizer_logging(declared: ExpectedHost, seen: HostState) -> CheckRe
         raise InspectionError(
             f"the {_name_kafka_node(declared)} reports no level for {_AUTHORIZER_LOGGER}: check "
             "that its authorizer is enabled and its logging configuration is as declared "
-            "(deploys/site.py restores both)"
+            "(`strongbox run site` restores both)"
         )
     omits_denials = _LEVELS.index(audit_level) < _LEVELS.index("INFO")
     fix = "set it to INFO with kafka-configs --entity-type broker-loggers"

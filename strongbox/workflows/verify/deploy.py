@@ -98,7 +98,7 @@ def _describe_uninspected_hosts(
 ) -> dict[str, HostInspection]:
     """Return the result for each host that is not inspected, with one finding if it is down."""
     dead = [name for name in sorted(unreachable) if not inventory.get_host(name).connected]
-    unlock = "pyinfra INVENTORY deploys/unlock.py"
+    unlock = "strongbox run unlock"
     results = {name: HostInspection(problem=reason) for name, reason in unreachable.items()}
     for name in dead:
         outage = f"{unreachable[name]}: bring it back, then run {unlock}"
@@ -115,7 +115,7 @@ def _describe_uninspected_hosts(
                 claims_tpm_fault=pin.has_tpm_fault,
             )
     skipped = ",".join(sorted(name for name in results if results[name].outage))
-    unlock += f" --data skip_hosts={skipped}" if skipped else ""
+    unlock += f" --skip-hosts {skipped}" if skipped else ""
     for name, volumes in locked.items():
         outage = f"locked: volume {', '.join(volumes)}: run {unlock}"
         results[name] = HostInspection(problem="it is locked", outage=outage)

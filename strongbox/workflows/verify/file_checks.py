@@ -171,7 +171,7 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
     below = require_readable(seen.below)
     if SOFTWARE not in below:
         raise InspectionError(
-            f"{SOFTWARE}: not found: run deploys/site.py, which installs the software"
+            f"{SOFTWARE}: not found: run `strongbox run site`, which installs the software"
         )
     anomalies = require_readable(below[SOFTWARE]).odd
     findings = [
@@ -189,7 +189,7 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
     }
     findings += [
         f"changed since installation: {join_truncated(state.changed)}: investigate, move away "
-        f"{folder} and {checksum_list_path(folder)}, run deploys/site.py, and restart the "
+        f"{folder} and {checksum_list_path(folder)}, run `strongbox run site`, and restart the "
         f"service, {ONE_AT_A_TIME}"
         for folder, state in installations.items()
         if state.changed
@@ -197,7 +197,7 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
     unrecorded = [folder for folder, state in installations.items() if not state.recorded]
     if unrecorded and not findings:
         raise InspectionError(
-            f"{join_truncated(unrecorded)}: no software manifest yet: run deploys/site.py"
+            f"{join_truncated(unrecorded)}: no software manifest yet: run `strongbox run site`"
         )
     return CheckResult(
         findings,

@@ -31,7 +31,7 @@ def find_unsafe_record_limits(
     kafka_3_limit = _last_option_value(arguments, KAFKA_3_OPTION) if START in arguments else ""
     limit = config.get(PROPERTY) or kafka_3_limit
     if not limit:
-        return [OVERSIZED_RECORDS.as_open("the broker", "run deploys/site.py")]
+        return [OVERSIZED_RECORDS.as_open("the broker", "run `strongbox run site`")]
     safe = largest_safe_limit(_last_option_value(arguments, "-Xmx"), config)
     found = find_unsafe_limit("the broker", int(limit), safe)
     unsafe = {name: int(value) for name, value in topic_limits.items() if int(value) > safe}

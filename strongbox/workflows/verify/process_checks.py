@@ -31,7 +31,7 @@ _REDACTION = "redaction"
 def _missing_zookeeper_jar_error(declared: ExpectedHost) -> InspectionError:
     return InspectionError(
         f"{declared.software}/libs: no ZooKeeper jar found, so the ZooKeeper version is unknown: "
-        "check that the declared Kafka archive includes ZooKeeper, and run deploys/site.py"
+        "check that the declared Kafka archive includes ZooKeeper, and run `strongbox run site`"
     )
 
 
@@ -42,7 +42,7 @@ def _get_running_process_or_raise(declared: ExpectedHost, seen: HostState) -> Pr
     if seen.process is None:
         raise InspectionError(
             f"the service is not running: see `journalctl -u {declared.unit}`, and start it with "
-            "deploys/site.py"
+            "`strongbox run site`"
         )
     return require_readable(seen.process)
 
@@ -176,7 +176,7 @@ def check_zookeeper_version(declared: ExpectedHost, seen: HostState) -> CheckRes
     if not version:
         raise _missing_zookeeper_jar_error(declared)
     is_old = re.match(r"3\.([0-7]|8\.[0-5]|9\.[0-4])(\.|$)", version)
-    remedy = "use an archive that is stored on the operator's machine, and run deploys/site.py"
+    remedy = "use an archive that is stored on the operator's machine, and run `strongbox run site`"
     findings = [f"ZooKeeper {version} is too old: {remedy}"] if is_old else []
     return CheckResult(findings, f"ZooKeeper {version}")
 
@@ -190,7 +190,8 @@ def check_running_config_is_current(declared: ExpectedHost, seen: HostState) -> 
     _get_running_process_or_raise(declared, seen)
     recorded = dict(require_readable(seen.started_with))
     findings = [
-        f"the process was started with a different {name} and needs a restart: run deploys/site.py"
+        f"the process was started with a different {name} and needs a restart: run `strongbox run "
+        "site`"
         for name, digest in declared.started_with.items()
         if name != _REDACTION and recorded.get(name) != digest
     ]

@@ -15,7 +15,6 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.operations import once_per_run
-from strongbox.engine.run_options import get_run_options
 from strongbox.roles.access import checks as access
 from strongbox.roles.audit import checks as audit
 from strongbox.roles.audit.evidence import make_logs_probe
@@ -113,7 +112,6 @@ def _for_audit(context: HostContext) -> audit.CheckInput:
         host=role.host,
         find_previous_evidence=context.find_previous_check_evidence,
         find_impersonation_risk=find_risk,
-        get_inventory=lambda: get_run_options().inventory,
     )
 
 

@@ -245,7 +245,7 @@ def _check_classical_kex_rejected(at: PortObservation) -> Iterator[str]:
     if accepted := accepted or at.answer.old:
         yield (
             f"answers a classical ClientHello with {accepted}: remove any override that "
-            "kafka.settings reports, and run deploys/site.py"
+            "kafka.settings reports, and run `strongbox run site`"
         )
     elif kind != "hybrid only":
         raise InspectionError(

@@ -108,7 +108,7 @@ def _find_audit_reset_problem(cluster: Cluster, uninspected: Collection[str]) ->
     if stored := [setting for setting in given if not is_on_command_line(setting)]:
         return (
             f"{min(stored)} would apply to every verification: remove it from the inventory and "
-            "group_data, and give it on the command line of deploys/verify.py"
+            "group_data, and give it on the command line of `strongbox run verify`"
         )
     if len(given) == 1:
         return "a reset needs hosts and a reason: give --audit-reset HOST --audit-reset-reason TEXT"
@@ -134,7 +134,7 @@ def crash_test_problems(cluster: Cluster) -> list[str]:
         )
     if {item.prove for item in settings} != {cluster.name}:
         problems.append(
-            f"crashing the brokers of {cluster.name} was not confirmed: run strongbox prove "
+            f"crashing the brokers of {cluster.name} was not confirmed: run strongbox prove -i "
             f"INVENTORY --confirm {cluster.name}"
         )
     return problems

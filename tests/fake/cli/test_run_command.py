@@ -114,40 +114,40 @@ from strongbox.engine.operations import show_diff
 def advise():
     if not (state.is_executing or state.strongbox_options.dry):
         return
-    host.log("reason: run deploys/unlock.py")
-    show_diff("file", [], ["# deploys/unlock.py opens INVENTORY"])
-    logger.warning("topic INVENTORY: run pyinfra INVENTORY deploys/access.py")
-    add_next_step("next: pyinfra INVENTORY deploys/site.py")
-    raise OperationError("fix: pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca")
+    host.log("reason: run `strongbox run unlock`")
+    show_diff("file", [], ["# strongbox run unlock opens INVENTORY"])
+    logger.warning("topic INVENTORY: run strongbox revoke -i INVENTORY a")
+    add_next_step("next: strongbox run site")
+    raise OperationError("fix: strongbox run rotate-certs --rotate ca")
     yield
 advise()
 """
 
 
 @pytest.mark.parametrize("options", [["-y"], ["-y", "-v"]])
+@pytest.mark.parametrize("option", ["", " -i inventories/fake.py"])
 @pytest.mark.parametrize(
-    ("words", "suggested"),
+    "words",
     [
-        (
-            ["strongbox", "run", "advise"],
-            ["reason: run `strongbox run unlock`", "INVENTORY: run `strongbox run access`",
-             "next: strongbox run site\n", "fix: strongbox run rotate-certs --rotate ca"],
-        ),
-        (
-            ["pyinfra", "inventories/fake.py", "deploys/advise.py"],
-            ["reason: run deploys/unlock.py", "INVENTORY: run pyinfra inventories/fake.py deploys/",
-             "next: pyinfra inventories/fake.py deploys/site.py\n",
-             "fix: pyinfra inventories/fake.py deploys/rotate_certs.py --data rotate=ca"],
-        ),
+        ["strongbox", "run", "advise", "-i", "inventories/fake.py"],
+        ["pyinfra", "inventories/fake.py", "deploys/advise.py"],
     ],
     ids=["strongbox", "pyinfra"],
-)  # fmt: skip
-def test_run_suggests_commands_in_the_typed_form_and_leaves_diffs_alone(
-    folder, ready, tmp_path, words, suggested, options
+)
+def test_run_suggests_commands_for_its_inventory_and_leaves_diffs_alone(
+    folder, ready, tmp_path, words, option, options
 ):
     (folder / "deploys/advise.py").write_text(ADVISE)
+    if option:
+        (folder / "inventories/other.py").touch()
     result = forked_run(ready, tmp_path, [*words, *options, "--limit", "@fake/zk1"], cwd=folder)
-    ended(result, 1, *suggested, "+# deploys/unlock.py opens INVENTORY")
+    suggested = [
+        f"reason: run `strongbox run unlock{option}`",
+        f"INVENTORY: run strongbox revoke{option} a",
+        f"next: strongbox run site{option}\n",
+        f"fix: strongbox run rotate-certs{option} --rotate ca",
+    ]
+    ended(result, 1, *suggested, "+# strongbox run unlock opens INVENTORY")
 
 
 def test_drift_suggests_strongbox_run_with_the_inventory_if_there_are_several(

@@ -75,7 +75,10 @@ def test_entry_that_only_kafka_has_is_lifted_only_with_approval(store):
 
 @pytest.mark.parametrize(
     ("awaited", "line"),
-    [(("access",), "admit applications again"), (("site", "access"), "await only deploys/site.py")],
+    [
+        (("access",), "admit applications again"),
+        (("site", "access"), "await only `strongbox run site"),
+    ],
 )
 def test_access_finishes_its_part_of_a_restore(inventory, pyinfra, awaited, line):
     access.answer(inventory)

@@ -299,9 +299,9 @@ def test_unlock_does_not_advise_applying_what_is_not_the_declaration(site, is_ou
         site.has_record(NEWER)
     else:
         site.inventory.everywhere(access_topics=5)
-    assert "deploys/site.py" not in ended(site.run("unlock", mode="-y"), 0)
+    assert "strongbox run site" not in ended(site.run("unlock", mode="-y"), 0)
 
 
 def test_renewal_is_to_be_repeated_for_a_skipped_host(site):
     output = ended(site.run("rotate_certs", "--data", "skip_hosts=@fake/kafka1", mode="-y"), 0)
-    assert re.search(r"is back: .*unlock.py && .*rotate_certs.py", output)
+    assert re.search(r"is back: .* unlock.* && .* rotate-certs", output)

@@ -38,7 +38,7 @@ def skip(*names):
             for name in ("site", "access", "patch_hosts", "rotate_certs", "unlock", "try_keys")
         ),
         ("move_partitions", "--data move_off=HOST"),
-        ("rotate_volume_keys", "command again. deploys/rotate_volume_keys.py needs"),
+        ("rotate_volume_keys", "command again. `strongbox run rotate-volume-keys"),
     ],
 )
 def test_unreachable_host_error_suggests_skip_hosts_or_says_why_it_cannot_help(
@@ -313,12 +313,12 @@ def test_verify_reports_an_unreachable_host_and_a_locked_volume_as_one_finding_e
 ):
     lock(inventory, "fake")
     inventory.move("kafka2", **DEAD)
-    unlock = "run pyinfra INVENTORY deploys/unlock.py"
+    unlock = "run strongbox run unlock"
     expected = [
         (
             "host.available",
             "@fake/kafka1",
-            f"locked: volume main: {unlock} --data skip_hosts=kafka2",
+            f"locked: volume main: {unlock} --skip-hosts kafka2",
         ),
         (
             "host.available",

@@ -436,7 +436,7 @@ def test_host_that_a_key_test_has_skipped_is_noted_until_it_is_tested(hosts, tmp
     anchor, day = tmp_path / "ca-trust" / CLUSTER, NOW.date()
     record_drill_date(anchor, [_RECIPIENT], "kafka1.fake.test/main", day)
     (note,) = _find_work_in_folder(hosts)
-    assert "did not include kafka2.fake.test/main: pyinfra INVENTORY deploys/try_keys.py" in note
+    assert "did not include kafka2.fake.test/main: strongbox run try-keys" in note
     record_drill_date(anchor, [_RECIPIENT], "kafka2.fake.test/main", day + 24 * _HOUR)
     assert _find_work_in_folder(hosts) == []
 
@@ -445,7 +445,7 @@ def test_removed_host_that_site_revokes_is_left_to_site(hosts, tmp_path):
     host = certified_hosts.CertifiedHost({f"CN=kafka9.fake.test,OU=brokers,O={CLUSTER}"})
     certified_hosts.save_certified_host(tmp_path / "ca-trust" / CLUSTER, "kafka9.fake.test", host)
     (note,) = _find_work_in_folder(hosts)
-    assert note.endswith("kafka9.fake.test are not revoked: pyinfra INVENTORY deploys/site.py")
+    assert note.endswith("kafka9.fake.test are not revoked: strongbox run site")
 
 
 def test_retired_key_file_is_noted_after_the_move_to_a_key_service(hosts, tmp_path):

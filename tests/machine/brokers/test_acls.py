@@ -385,7 +385,7 @@ def test_topic_change_that_kafka_rejects_is_reported_before_any_change(broker: R
     (line,) = access(broker, "compare", fewer)["refused"]
     assert "moved has 2 partitions, and Kafka cannot remove partitions" in line
     (line,) = access(broker, "compare", DesiredAccess({"moved": Topic(2, 1)}))["replicas"]
-    assert "deploys/move_partitions.py" in line
+    assert "strongbox run move-partitions" in line
 
 
 @takes_long

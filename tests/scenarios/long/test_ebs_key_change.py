@@ -64,7 +64,7 @@ def test_another_key_needs_a_reencryption(cluster, aws):
     cluster.declare(ebs_kms_key=key)
     declare_volumes(cluster, _LARGER, cluster.state["old"])
 
-    assert "deploys/ebs_reencrypt.py" in cluster.refused("ebs")
+    assert "strongbox run ebs-reencrypt" in cluster.refused("ebs")
     plan = cluster.deploy("ebs_reencrypt", "--dry")
     for part in ("volume 'main'", "volume 'data1'", "detach the old volume"):
         assert part in plan

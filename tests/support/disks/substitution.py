@@ -112,8 +112,8 @@ def assert_refused_and_replaced(booting, volume):
 
     close_as_printed(cluster, _BROKER, status.stdout)
     advice = failure_output(booting.deploy(UNLOCK, BOOT))
-    deploy, *options = re.search(r"empty volume: `pyinfra \S+ ([^`]+)`", advice)[1].split()
-    booting.works(deploy, BOOT, *options)
+    options = re.search(r"empty volume: `strongbox run site(?: -i \S+)? ([^`]+)`", advice)[1]
+    booting.works("deploys/site.py", BOOT, *options.split())
     cluster.tool("reboot", _BROKER)
     outage.until_active(cluster, _BROKER)
     until(lambda: booting.status().returncode == 0, "the cluster is healthy")

@@ -247,7 +247,7 @@ FAULTS = {
     ),
     "restored disks": Fault(
         "volume.locked", "critical", "locked: volume main",
-        ("strongbox run unlock --data volumes_snapshot_confirm=lab",),
+        ("strongbox run unlock --volumes-snapshot-confirm lab",),
         observe(everywhere=_BEHIND | {"service": "not installed", "locked_volumes": ["main"]}),
         also_in=f"{_RECORDED}restored_disks_are_opened_before_site_is_advised",
     ),
@@ -277,7 +277,7 @@ FAULTS = {
     ),
     "volume smaller than its disk": Fault(
         "volume.size", "warning", "does not fill its disk", (),
-        observe({"kafka1": {"size_problems": ["does not fill its disk: run deploys/site.py"]}}),
+        observe({"kafka1": {"size_problems": ["does not fill its disk: `strongbox run site`"]}}),
     ),
     "volume without a key backup": Fault(
         "volume.keys", "warning", "back up", _SITE,
@@ -314,7 +314,7 @@ FAULTS = {
     ),
     "new CA that the SIEM lacks": Fault(
         "rotation.unfinished", "warning", "the rotation of the CA cluster",
-        ("strongbox run rotate-certs --data rotate_siem_trusts=cluster-g2",),
+        ("strongbox run rotate-certs --rotate-siem-trusts cluster-g2",),
         observe(rotating_cas=["cluster"], awaits_siem=("cluster-g2", "ca/lab/cluster-g2.crt")),
     ),
     "unusable file of external CAs": Fault(

@@ -492,7 +492,7 @@ public class RenewedTls implements SslEngineFactory {
             } catch (GeneralSecurityException | RuntimeException unusable) {
                 throw new ConfigException(
                         "The TLS stores were refused; change certificates with "
-                                + "deploys/rotate_certs.py instead: "
+                                + "strongbox run rotate-certs instead: "
                                 + unusable);
             }
             if (StackWalker.getInstance().walk(calls ->

@@ -47,7 +47,7 @@ final class RevocationFile {
             load(loader);
             error = writeCopy();
         } catch (IOException | GeneralSecurityException | RuntimeException unusable) {
-            error = FILE + " cannot be used (" + unusable + "): run deploys/site.py";
+            error = FILE + " cannot be used (" + unusable + "): run `strongbox run site`";
             if (!isLoaded) {
                 throw new KafkaException(error);
             }

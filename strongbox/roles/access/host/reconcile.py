@@ -262,8 +262,8 @@ def send_changes(
         for step in build_change_requests(found, changes, dry):
             if not Path("/proc", holder).exists():
                 raise CallError(
-                    "the run that started this change has ended: run deploys/access.py again to "
-                    "finish it"
+                    "the run that started this change has ended: run `strongbox run access` again "
+                    "to finish it"
                 )
             time.sleep(delay_s)
             rejected, delay_s = step.send(ask)
@@ -549,8 +549,8 @@ def apply_access(
         reconcile_access(connection, wanted, holder, approved)
     except _QUERY_ERRORS as error:
         raise CallError(
-            f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "
-            "again when the cluster is healthy"
+            f"topics, ACLs and quotas are not as declared yet: {error}; run `strongbox run "
+            "access` again when the cluster is healthy"
         ) from None
 
 

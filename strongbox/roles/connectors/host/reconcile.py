@@ -142,7 +142,7 @@ def validate_connector_config(
             return [
                 f"{name}: no worker has the class {class_name} (available: "
                 f"{', '.join(offered) or 'none'}): declare its plugin in connect_plugins, and run "
-                "deploys/site.py"
+                "`strongbox run site`"
             ]
         return [f"{name}: {mask_embedded_secrets(str(refused))}"]
     lines = []

@@ -109,8 +109,8 @@ def read_newest_secret(folder: Path, names: Sequence[str], file: str) -> dict[st
 def _require_secrets_folder(folder: str) -> Path:
     if not Path(folder).is_dir():
         raise CallError(
-            f"{folder} does not exist: run deploys/unlock.py if the volumes are locked, or "
-            "deploys/site.py to create it"
+            f"{folder} does not exist: run `strongbox run unlock` if the volumes are locked, or "
+            "`strongbox run site` to create it"
         )
     return Path(folder)
 

@@ -22,7 +22,7 @@ for other in "${root%/*}"/*/"${folder##*/}"; do
 done
 
 "$java" -Xmx32m -XX:-UsePerfData -XX:-UseBASE64Intrinsics --list-modules | grep -q '^jdk\.hotspot\.agent@' ||
-    die "$java lacks the module jdk.hotspot.agent, which writes the dump: set common_java to a full JDK, and run deploys/site.py"
+    die "$java lacks the module jdk.hotspot.agent, which writes the dump: set common_java to a full JDK, and run \`strongbox run site\`"
 
 # The deletion is scheduled first. The timer runs every minute, so a reboot or a locked volume only
 # delays it.

@@ -226,7 +226,7 @@ def confirm_credentials(
         if any(".scram-sha-" in item.name for item in settings):
             raise ProtocolError(
                 f"it has a SCRAM listener, but not yet at {target.listener.servers[0]}, which "
-                "deploys/site.py without --limit opens"
+                "`strongbox run site` without --limit opens"
             )
         return True
 

@@ -8,14 +8,14 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: 'Prometheus cannot scrape {{ $labels.instance }} ({{ $labels.service }})'
-      description: The host is down, its volumes are closed after a reboot, or its service was stopped. Clients use the other nodes meanwhile. Run deploys/unlock.py to open the volumes; deploys/site.py starts stopped services.
+      description: The host is down, its volumes are closed after a reboot, or its service was stopped. Clients use the other nodes meanwhile. Run `strongbox run unlock` to open the volumes; strongbox run site starts stopped services.
   - alert: ServiceDown
     expr: node_systemd_unit_state{name=~"(kafka|kafka-connect|kafka-controller|zookeeper).service",state="active",job="kafka-strongbox"} == 0
     for: 5m
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.name }} is not running on {{ $labels.instance }}'
-      description: Clients use the other nodes meanwhile, but one more failure can cause an outage. Find the cause with journalctl on the host, then run deploys/site.py to start the service.
+      description: Clients use the other nodes meanwhile, but one more failure can cause an outage. Find the cause with journalctl on the host, then run `strongbox run site` to start the service.
   - alert: ServiceHangs
     expr: node_time_seconds{job="kafka-strongbox"} - on (instance) group_right node_textfile_mtime_seconds{file=~"(.*[./])?kafka.prom",job="kafka-strongbox"} > 90
     for: 1m
@@ -36,14 +36,14 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $value }} partitions of {{ $labels.cluster }} have no leader'
-      description: Clients can neither produce to nor consume from these partitions. Start the brokers that are down, which hold the data, with deploys/unlock.py or deploys/site.py.
+      description: Clients can neither produce to nor consume from these partitions. Start the brokers that are down, which hold the data, with strongbox run unlock or strongbox run site.
   - alert: WritesRefused
     expr: sum by (cluster) (kafka_server_replicamanager_underminisrpartitioncount{job="kafka-strongbox"}) > 0
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: '{{ $value }} partitions of {{ $labels.cluster }} are below min.insync.replicas'
-      description: Producers with acks=all cannot write to these partitions. Start the brokers that are down with deploys/site.py.
+      description: Producers with acks=all cannot write to these partitions. Start the brokers that are down with strongbox run site.
   - alert: UnderReplicated
     expr: sum by (cluster) (kafka_server_replicamanager_underreplicatedpartitions{job="kafka-strongbox"}) > 0
     for: 10m
@@ -57,7 +57,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.cluster }} has no active controller'
-      description: No partition leaders can be elected, so a broker failure takes its partitions offline. Start the KRaft controllers or ZooKeeper with deploys/site.py.
+      description: No partition leaders can be elected, so a broker failure takes its partitions offline. Start the KRaft controllers or ZooKeeper with strongbox run site.
   - alert: LogDirectoryOffline
     expr: kafka_log_logmanager_offlinelogdirectorycount{job="kafka-strongbox"} > 0
     labels: {severity: critical}
@@ -77,7 +77,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'The task {{ $labels.task }} of {{ $labels.service }} on {{ $labels.instance }} has not succeeded for {{ $value | humanizeDuration }}'
-      description: Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Without lists or keys, logins fail, or a key that the identity provider has withdrawn stays trusted. Run deploys/verify.py, whose check service.tasks names the cause.
+      description: Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Without lists or keys, logins fail, or a key that the identity provider has withdrawn stays trusted. Run `strongbox run verify`, whose check service.tasks names the cause.
   - alert: TimerFailing
     # A unit is not in the state failed while it tries again.
     expr: avg_over_time(node_systemd_unit_state{name=~"host-(audit-keep|metrics-look).*service",state="failed",job="kafka-strongbox"}[15m]) > 0.5 or node_systemd_unit_state{name="host-metrics-look.timer",state="active",job="kafka-strongbox"} == 0
@@ -119,7 +119,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: '{{ $labels.service }} on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its old generation after garbage collection'
-      description: The service exits when its heap is full. Raise kafka_heap, controller_heap or connect_heap, and run deploys/site.py.
+      description: The service exits when its heap is full. Raise kafka_heap, controller_heap or connect_heap, and run `strongbox run site`.
   - alert: GcPausesHigh
     expr: sum without (gc) (rate(strongbox_jvm_gc_pause_seconds_total{job="kafka-strongbox"}[5m])) > 0.1
     for: 10m
@@ -160,7 +160,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'Certificate {{ $labels.name }} of {{ $labels.service }} on {{ $labels.instance }} is past its renewal date'
-      description: Connections fail once it expires. Run deploys/rotate_certs.py, which renews all due certificates without downtime. For a chain, first get a new one from its CA; see `strongbox help company-root`.
+      description: Connections fail once it expires. Run `strongbox run rotate-certs`, which renews all due certificates without downtime. For a chain, first get a new one from its CA; see `strongbox help company-root`.
   - alert: OutdatedCertificateInUse
     expr: max by (cluster, subject) (strongbox_client_certificate_outdated{job="kafka-strongbox"}) unless on (cluster, subject) strongbox_certificate_reloadable{job="kafka-strongbox"}
     for: 1h
@@ -174,27 +174,27 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'The CRL of {{ $labels.issuer }} on the listener {{ $labels.listener }} is past its next update'
-      description: Brokers still enforce it, but accept certificates that were revoked since. Download the current CRL, and run deploys/rotate_certs.py.
+      description: Brokers still enforce it, but accept certificates that were revoked since. Download the current CRL, and run `strongbox run rotate-certs`.
   - alert: KeyRotationDue
     expr: time() > min by (cluster, kind) (strongbox_key_rotation_timestamp_seconds{job="kafka-strongbox"})
     for: 1d
     labels: {severity: warning}
     annotations:
       summary: 'A key of kind {{ $labels.kind }} in {{ $labels.cluster }} is due for rotation'
-      description: Its cryptoperiod ends within 30 days, and deploys/verify.py then fails. The inventory in the latest report shows the key. To rotate it, see `strongbox help key-inventory`; then run deploys/verify.py.
+      description: Its cryptoperiod ends within 30 days, and strongbox run verify then fails. The inventory in the latest report shows the key. To rotate it, see `strongbox help key-inventory`; then run `strongbox run verify`.
   - alert: VerificationFindings
     expr: strongbox_verification_findings{job="kafka-strongbox"} + strongbox_verification_unknown{job="kafka-strongbox"} > 0
     labels: {severity: warning}
     annotations:
       summary: '{{ $value }} checks failed or could not be evaluated on {{ $labels.instance }}'
-      description: The host may differ from its declaration. The report of deploys/verify.py lists each check with its fix.
+      description: The host may differ from its declaration. The report of strongbox run verify lists each check with its fix.
   - alert: NotVerified
     expr: time() - strongbox_verification_timestamp_seconds{job="kafka-strongbox"} > 2 * 86400 or up{job="kafka-strongbox"} == 1 unless on (instance) strongbox_verification_timestamp_seconds{job="kafka-strongbox"}
     for: 1h
     labels: {severity: warning}
     annotations:
       summary: '{{ $labels.instance }} has not been verified in the last two days'
-      description: It is unknown whether the host still matches its declaration. Run deploys/verify.py daily.
+      description: It is unknown whether the host still matches its declaration. Run `strongbox run verify` daily.
   - alert: AuditLost
     expr: increase(strongbox_audit_lost{job="kafka-strongbox"}[10m]) > 0
     labels: {severity: critical}
@@ -220,7 +220,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.service }} on {{ $labels.instance }} is not writing audit events'
-      description: The service writes at least one event every audit_period_s, even when idle. Check journalctl and the disk on the host; deploys/site.py starts stopped services.
+      description: The service writes at least one event every audit_period_s, even when idle. Check journalctl and the disk on the host; strongbox run site starts stopped services.
   - alert: ConnectorFailed
     expr: max by (cluster, connector) (kafka_connect_worker_connector_failed_task_count{job="kafka-strongbox"} or kafka_connect_connector_status{status="failed",job="kafka-strongbox"}) > 0
     for: 2m
@@ -234,7 +234,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: '{{ $value }} tasks of connector {{ $labels.connector }} of {{ $labels.cluster }} are unassigned'
-      description: Their data is delayed. A worker is down, or the tasks are waiting out connect_rebalance_delay_s. deploys/site.py starts stopped workers.
+      description: Their data is delayed. A worker is down, or the tasks are waiting out connect_rebalance_delay_s. strongbox run site starts stopped workers.
   - alert: ConsumersFallBehind
     # The ranges bridge failed queries that end before ConsumerLagUnknown fires.
     # A group that has been inactive for a day counts as abandoned. A restarted broker has forgotten

@@ -19,12 +19,12 @@ redacts() {
 trap 'refuse "it had not set up its log when the start timed out or was cancelled"' TERM
 # For log4j 2, redactor_sources.py replaces this pattern (_APPENDER).
 appenders=$(sed -n 's/^[ \t]*log4j\.appender\.\([^.=: \t]*\)[ \t]*[=:].*/\1/p' "$2")
-[ -n "$appenders" ] || refuse "$config has no appender: run deploys/site.py"
+[ -n "$appenders" ] || refuse "$config has no appender: run \`strongbox run site\`"
 # Such an appender would write unredacted lines until the start timeout, which can be long.
 for name in $appenders; do
   grep -qxF -e "log4j.appender.$name.layout=strongbox.RedactingLayout" \
     -e "appender.$name.type=RedactedFile" "$config" ||
-    refuse "the appender $name in $config does not redact: run deploys/site.py"
+    refuse "the appender $name in $config does not redact: run \`strongbox run site\`"
 done
 until redacts "$1"; do
   kill -0 "$MAINPID" 2>/dev/null || refuse "Java ended first, see console.log beside the log"

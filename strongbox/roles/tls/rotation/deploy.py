@@ -77,7 +77,7 @@ from strongbox.roles.tls.trust_anchor_update import (
     update_trust_anchor,
 )
 
-_PULL = "run `git pull` or, if this folder is the newest, deploys/site.py"
+_PULL = "run `git pull` or, if this folder is the newest, `strongbox run site`"
 
 
 @dataclass(frozen=True)
@@ -280,7 +280,7 @@ def _check_outdated_folder(rotation: RotationHosts) -> None:
 
 def _require_reload_without_restart(rotation: RotationHosts, name: str) -> None:
     if rotation.needs_restart_to_load_keystores(name):
-        fix = "run deploys/site.py first, which does a rolling restart"
+        fix = "run `strongbox run site` first, which does a rolling restart"
         raise _HostRefusalError(
             f"{name}: Kafka was started by an older strongbox release or with other settings, and "
             f"would need a restart for new certificates: {_PULL if is_folder_outdated() else fix}"
@@ -357,11 +357,10 @@ def _require_installed_stores(name: str, item: HostCertificates) -> None:
     elif missing := ", ".join(base for base in item.pem if not observed[base].keystore):
         missing = f"no {missing} yet"
     if missing:
-        fix = "run deploys/site.py first, which creates the keystores"
+        fix = "run `strongbox run site` first, which creates the keystores"
         raise _HostRefusalError(
-            f"{name}: has {missing}: {_PULL if is_folder_outdated() else fix}. "
-            "If its volumes are locked, run deploys/unlock.py, or skip it: --data "
-            f"skip_hosts={name}"
+            f"{name}: has {missing}: {_PULL if is_folder_outdated() else fix}. If its volumes are "
+            f"locked, run `strongbox run unlock`, or skip it: --data skip_hosts={name}"
         )
 
 

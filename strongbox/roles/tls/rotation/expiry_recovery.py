@@ -73,8 +73,8 @@ def _check_and_print_recovery_plan(rotation: RotationHosts, serves: Callable[[],
             "\n    ".join(
                 [
                     "the cluster is available, and rotate=recover would restart all of it at "
-                    "once. Run pyinfra INVENTORY deploys/rotate_certs.py without it, which gives "
-                    "new certificates to only these:",
+                    "once. Run `strongbox run rotate-certs` without it, which gives new "
+                    "certificates to only these:",
                     *expired_lines,
                     "Nothing was changed on any host",
                 ]

@@ -294,10 +294,7 @@ def _describe_blocking_siem(rotations: _Rotations, load: Load) -> Iterator[str]:
         f"Add a copy of {new.path} to the CAs that it trusts, keep the old CA there until the "
         "rotation has finished, and confirm that:"
     )
-    yield (
-        "    pyinfra INVENTORY deploys/rotate_certs.py "
-        f"--data rotate_siem_trusts=cluster-g{new.generation}"
-    )
+    yield (f"    strongbox run rotate-certs --rotate-siem-trusts cluster-g{new.generation}")
 
 
 def _fetch_rotations_in_progress(

@@ -9,8 +9,9 @@ from cryptography import x509
 from rich.console import Console
 from rich.table import Table
 
-from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
-from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
+from strongbox.operator_io.suggested_commands import (
+    rewrite_commands,
+)
 from strongbox.pki.certificate_profiles import CaName, get_common_name
 from strongbox.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.plan import StoreDecision
@@ -68,12 +69,8 @@ def _format_reissue_reasons(decision: StoreDecision) -> str:
 
 def list_client_renew_commands(forecasts: Mapping[CaName, CaRotationForecast]) -> list[str]:
     """Return the commands that renew the clients for which a CA rotation waits."""
-    try:
-        options = get_run_options()
-    except SessionError:  # called outside a run
-        options = RunOptions()
     return [
-        CommandForm(options.inventory).rewrite(rewrite_commands(command))
+        rewrite_commands(command)
         for forecast in forecasts.values()
         for command in forecast.waits_for
         if command not in (SIEM, COMPANY_ROOT)

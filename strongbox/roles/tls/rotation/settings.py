@@ -58,7 +58,7 @@ class RotateSettings(RoleSettings):
         CertRotationMode, BeforeValidator(partial(_parse_enum_choice, CertRotationMode))
     ] = Field(
         default=CertRotationMode.DUE,
-        description="What deploys/rotate_certs.py does: renew the certificates that are due "
+        description="What `strongbox run rotate-certs` does: renew the certificates that are due "
         "(`due`), renew all certificates (`leaf`), replace CAs (`ca`), or recover a cluster whose "
         "certificates have expired (`recover`). For one run: --data rotate=leaf.",
     )

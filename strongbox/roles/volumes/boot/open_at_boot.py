@@ -78,8 +78,8 @@ def open_at_boot(mapping: str) -> None:
     except (OSError, ValueError, subprocess.CalledProcessError) as error:
         if not _is_open(mapping):
             sys.exit(
-                f"{mapping} stays closed: {error}; {_explain_tpm_fault()}run deploys/unlock.py, "
-                "which opens it or prints the fix"
+                f"{mapping} stays closed: {error}; {_explain_tpm_fault()}run `strongbox run "
+                "unlock`, which opens it or prints the fix"
             )
 
 

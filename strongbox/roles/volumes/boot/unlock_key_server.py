@@ -145,13 +145,13 @@ def load_config(path: str) -> KeyServiceConfig:
         )
     except OSError as error:
         raise KeyRequestRefusedError(
-            f"{path}: {error.strerror}: run deploys/site.py, which installs this configuration of "
-            "the boot unlock service"
+            f"{path}: {error.strerror}: run `strongbox run site`, which installs this "
+            "configuration of the boot unlock service"
         ) from None
     except (KeyError, TypeError, ValueError, AttributeError):
         raise KeyRequestRefusedError(
-            f"{path} is damaged: run deploys/site.py, which rewrites this configuration of the "
-            "boot unlock service"
+            f"{path} is damaged: run `strongbox run site`, which rewrites this configuration of "
+            "the boot unlock service"
         ) from None
 
 
@@ -174,7 +174,7 @@ def get_requested_dm_name(connection: socket.socket) -> str:
     if not peer_match:
         raise KeyRequestRefusedError(
             "the request names no volume: only systemd-cryptsetup may request a key; to open a "
-            "volume by hand, run deploys/unlock.py"
+            "volume by hand, run `strongbox run unlock`"
         )
     return peer_match[1].decode()
 
@@ -197,15 +197,15 @@ def read_luks_metadata(device: str) -> Any:
         if not Path(device).exists():
             raise KeyUnavailableError(
                 f"{device} does not exist: attach the disk, or correct its device in "
-                "volumes_layout and run deploys/site.py"
+                "volumes_layout and run `strongbox run site`"
             ) from None
         said = (getattr(error, "stderr", None) or b"").decode(errors="replace") or str(error)
         # It may quote the header, which is not authenticated yet.
         reason = re.sub(r"[^!-~]+", " ", said).strip()[:200]
         raise KeyUnavailableError(
             f"the LUKS2 header of {device} cannot be read ({reason}): check the disk with dmesg "
-            f"and `cryptsetup luksDump {device}`; deploys/restore_header.py restores a damaged "
-            "header"
+            f"and `cryptsetup luksDump {device}`; `strongbox run restore-header` restores a "
+            "damaged header"
         ) from None
 
 
@@ -233,8 +233,8 @@ def authenticate_luks_header(metadata: Any, volume: BootVolume, config: KeyServi
             pin.pin_of(metadata)
     except pin.HeaderMismatchError as error:
         raise KeyRequestRefusedError(
-            f"the LUKS header of {volume.device} is not authentic: {error}; run deploys/unlock.py, "
-            "which prints the fix"
+            f"the LUKS header of {volume.device} is not authentic: {error}; run `strongbox run "
+            "unlock`, which prints the fix"
         ) from None
 
 
@@ -252,8 +252,8 @@ def read_wrapped_machine_keys(volume: BootVolume, config: KeyServiceConfig) -> l
     wrapped_keys = [item.wrapped for item in token.seen(metadata).bound(token.Purpose.VOLUME)]
     if not wrapped_keys:
         raise KeyRequestRefusedError(
-            f"{volume.device} has no wrapped key in its LUKS2 tokens: use deploys/unlock.py, which "
-            "opens the volume or prints the fix"
+            f"{volume.device} has no wrapped key in its LUKS2 tokens: use `strongbox run unlock`, "
+            "which opens the volume or prints the fix"
         )
     return wrapped_keys
 
@@ -285,7 +285,7 @@ def make_key_unwrapper(config: KeyServiceConfig) -> Callable[[BootVolume], bytes
             return module.at_boot(config.custody["settings"], str(identity))
         except (KeyError, TypeError, ValueError):
             raise KeyRequestRefusedError(
-                "the configuration of the boot unlock service is damaged: run deploys/site.py"
+                "the configuration of the boot unlock service is damaged: run `strongbox run site`"
             ) from None
 
     def unwrap_machine_key(volume: BootVolume) -> bytes:
@@ -297,8 +297,8 @@ def make_key_unwrapper(config: KeyServiceConfig) -> Callable[[BootVolume], bytes
         ]
         if not usable:
             raise KeyRequestRefusedError(
-                f"{volume.device}: its machine key was not wrapped with {scheme}: run "
-                "deploys/unlock.py now, then deploys/rotate_volume_keys.py"
+                f"{volume.device}: its machine key was not wrapped with {scheme}: run `strongbox "
+                "run unlock` now, then `strongbox run rotate-volume-keys`"
             )
         reasons = []
         for wrapped in usable:
@@ -404,13 +404,13 @@ def main(arguments: list[str] | None = None) -> int:
         except OSError:
             raise KeyRequestRefusedError(
                 "standard input is not a socket: only systemd can start this program, through "
-                "strongbox-key.socket; to open a volume by hand, run deploys/unlock.py"
+                "strongbox-key.socket; to open a volume by hand, run `strongbox run unlock`"
             ) from None
         volume = config.volumes.get(name)
         if volume is None:
             raise KeyRequestRefusedError(
-                f"{options.config} has no volume of that name: run deploys/site.py, which updates "
-                "that file and /etc/crypttab"
+                f"{options.config} has no volume of that name: run `strongbox run site`, which "
+                "updates that file and /etc/crypttab"
             )
         attempt = partial(make_key_unwrapper(config), volume)
         key = retry_with_backoff(attempt, name, config, connection)

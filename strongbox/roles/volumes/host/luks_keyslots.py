@@ -82,7 +82,7 @@ def check_cryptsetup_sees_same_header(disk: Disk) -> None:
     except subprocess.CalledProcessError:
         pass
     disk.raise_refusal(
-        "cryptsetup reads its LUKS header differently: run deploys/restore_header.py"
+        "cryptsetup reads its LUKS header differently: run `strongbox run restore-header`"
     )
 
 

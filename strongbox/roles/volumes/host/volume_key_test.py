@@ -63,7 +63,8 @@ def try_volume_keys(disk: Disk, header_path: str, metadata: Any, key: bytes) -> 
         volume_keys[name] = next(matching, b"")
     if not all(volume_keys.values()):
         disk.raise_refusal(
-            "its key does not unlock the volume key: run deploys/restore_header.py", WrongKeyError
+            "its key does not unlock the volume key: run `strongbox run restore-header`",
+            WrongKeyError,
         )
     segment = metadata["segments"]["0"]
     stored, sector = read_uncached_block(disk.path, int(segment["offset"])), segment["sector_size"]

@@ -139,7 +139,7 @@ def _list_steps_for_host(keys: VolumesHost, unerased: list[str]) -> Iterator[str
     elif keys.settings.decommission:
         yield (
             f"if the cluster stays, remove {keys.hostname} from the inventory, then revoke its "
-            "certificates: pyinfra INVENTORY deploys/site.py"
+            "certificates: strongbox run site"
         )
     if keys.settings.unlock != "boot":
         return

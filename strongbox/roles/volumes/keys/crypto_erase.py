@@ -248,8 +248,8 @@ def crypto_erase_volume(
             return "erased; the key backups and the pin are kept, as they are another disk's"
         executor.warn(
             "nothing proves that the key backups are this disk's. If they are, they still open "
-            "it. Only if the volume has no other disk, delete them and its pin: pyinfra INVENTORY "
-            f"deploys/erase_volumes.py --data volumes_erase_confirm={serial or 'SERIAL'} "
+            "it. Only if the volume has no other disk, delete them and its pin: strongbox run "
+            f"erase-volumes --volumes-erase-confirm {serial or 'SERIAL'} "
             f"{format_header_confirm_option(volume)}"
         )
         return "erased; the key backups and the pin are kept, as they may be another disk's"

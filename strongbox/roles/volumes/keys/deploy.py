@@ -119,8 +119,8 @@ def reencrypt_confirmed_volume(hosts: Hosts) -> None:
     ]
     if in_progress:
         raise OperationError(
-            f"{', '.join(in_progress)} is being re-encrypted: finish that first, with "
-            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={in_progress[0]}"
+            f"{', '.join(in_progress)} is being re-encrypted: finish that first, with `strongbox "
+            f"run reencrypt-volumes --volumes-reencrypt-confirm {in_progress[0]}`"
         )
     if volume in this_host.luks_volumes:
         reencrypt_luks_volume(name=f"Keys: re-encrypt {volume.name}", volume=volume, keys=this_host)

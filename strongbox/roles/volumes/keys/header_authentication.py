@@ -17,6 +17,7 @@ from strongbox.custody.header_backup_list import HeaderBackupList
 from strongbox.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
 from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.roles.volumes import names
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
@@ -267,9 +268,9 @@ def check_volume_never_used(volume: LuksVolume, found: LuksHeader, records: KeyB
 def make_replaced_backup_error(path: Path) -> NotAuthenticError:
     return NotAuthenticError(
         f"{path} is not authentic: it holds another key than the volume's recovery key of that "
-        "epoch, or the header has changed too. Find out who changed the file, then restore it from "
-        "version control, or remove it and run deploys/rotate_volume_keys.py --data "
-        "volumes_rotate=recovery"
+        "epoch, or the header has changed too. Find out who changed the file, then restore it "
+        "from version control, or remove it and run `strongbox run rotate-volume-keys "
+        "--volumes-rotate recovery`"
     )
 
 
@@ -290,11 +291,11 @@ def make_header_mismatch_error(
 
 
 def format_header_confirm_option(volume: LuksVolume) -> str:
-    return f"--data volumes_header_confirm={volume.name}"
+    return format_option("volumes_header_confirm", volume.name)
 
 
 def _format_restore_command(volume: LuksVolume) -> str:
-    return f"pyinfra INVENTORY deploys/restore_header.py --data volumes_restore={volume.name}"
+    return f"strongbox run restore-header --volumes-restore {volume.name}"
 
 
 def validate_header_and_compute_pin(
@@ -375,7 +376,7 @@ def _check_keys_not_retired(
             f"{volume.name} may have retired keys: {listed.path} shows a later header backup or "
             "erasure than the host knows of. Get the newest key backups from version control. "
             f"{_SNAPSHOT_ADVICE}. If no newer copy is left, repeat this run once with "
-            f"{format_header_confirm_option(volume)}, and deploys/site.py replaces its keys"
+            f"{format_header_confirm_option(volume)}, and `strongbox run site` replaces its keys"
         )
 
 

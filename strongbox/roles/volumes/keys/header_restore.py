@@ -85,8 +85,8 @@ def choose_header_remedy(
     is_authentic = _has_authentic_header_copy(volume, found, records)
     if found.mandatory_requirements and is_authentic:
         raise OperatorError(
-            f"{volume.name}: a re-encryption is unfinished: finish it with "
-            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={volume.name}"
+            f"{volume.name}: a re-encryption is unfinished: finish it with `strongbox run "
+            f"reencrypt-volumes --volumes-reencrypt-confirm {volume.name}`"
         )
     if not found.is_intact and is_authentic:
         return HeaderRemedy.REPAIR
@@ -142,10 +142,10 @@ def _get_pinned_header_backup(
     ):
         raise header_authentication.NotAuthenticError(
             f"{newest.path} is not listed in {listed.path or 'a trust anchor'}, so it may be "
-            "forged or outdated: get the newest key backups and trust anchor from version control. "
-            "If an earlier release wrote it, check who committed it, and add "
-            f"{header_authentication.format_header_confirm_option(volume)}; deploys/site.py then "
-            "replaces its keys"
+            "forged or outdated: get the newest key backups and trust anchor from version "
+            "control. If an earlier release wrote it, check who committed it, and add "
+            f"{header_authentication.format_header_confirm_option(volume)}; `strongbox run site` "
+            "then replaces its keys"
         )
     return newest
 
@@ -167,7 +167,7 @@ def recover_luks_header(executor: KeyExecutor) -> tuple[HeaderRemedy, str]:
         if is_authentic and (slot := _find_keyslot_if_header_usable(executor, header)) is not None:
             raise OperatorError(
                 f"the header of {volume.device} is intact: the machine key opens keyslot {slot}, "
-                "so there is nothing to restore. To open the volume, run deploys/unlock.py"
+                "so there is nothing to restore. To open the volume, run `strongbox run unlock`"
             )
         newest = _get_pinned_header_backup(volume, header, executor.records)
         image = executor.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
@@ -295,9 +295,9 @@ def _restore_from_backup(
         executor.write_header_pin_to_host(fetch_luks_header(executor.runner, volume), pin)
     if not is_trusted:
         executor.warn(
-            f"nothing authenticates {newest.path}, so the next deploys/site.py replaces its keys. "
-            "Whoever wrote it may know the volume key, so then run pyinfra INVENTORY "
-            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={volume.name}"
+            f"nothing authenticates {newest.path}, so the next `strongbox run site` replaces its "
+            "keys. Whoever wrote it may know the volume key, so then run `strongbox run "
+            f"reencrypt-volumes --volumes-reencrypt-confirm {volume.name}`"
         )
 
 

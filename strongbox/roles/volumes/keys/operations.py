@@ -103,7 +103,9 @@ def find_header_deviations(volume: LuksVolume, header: LuksHeader, keys: Volumes
     """
     findings: list[str] = []
     if not header.is_intact:
-        damage = "one copy of its LUKS header is damaged: run deploys/site.py, which repairs it"
+        damage = (
+            "one copy of its LUKS header is damaged: run `strongbox run site`, which repairs it"
+        )
         findings.append(Problem(damage, names_its_fix=True))
     try:
         observed, goal, steps = plan_volume_keys(volume, header, keys, frozenset())

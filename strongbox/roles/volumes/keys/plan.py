@@ -154,7 +154,7 @@ def _plan_step_towards_epoch(
             raise KeyRepairNeededError(
                 f"the recovery key of epoch {current.epoch} is not in the key backups on this "
                 "machine: run `git pull`. Only if no copy is left, create a new one with "
-                "deploys/rotate_volume_keys.py --data volumes_rotate=recovery"
+                "`strongbox run rotate-volume-keys --volumes-rotate recovery`"
             )
         return None
     select_unlocking_token(observed)  # raises if no key could authorize the steps
@@ -266,8 +266,8 @@ def select_unlocking_token(seen: ObservedVolumeKeys) -> Token:
         return recovery
     raise KeyRepairNeededError(
         "no key for the volume is available: its header has no machine key token, and the key "
-        "backups have no recovery key; restore the header with deploys/restore_header.py --data "
-        "volumes_restore=HOST/VOLUME, or get the key backups from the machine that has them"
+        "backups have no recovery key; restore the header with `strongbox run restore-header "
+        "--volumes-restore HOST/VOLUME`, or get the key backups from the machine that has them"
     )
 
 
@@ -339,8 +339,8 @@ def describe_unknown_keyslots(seen: ObservedVolumeKeys, goal: KeyGoal) -> list[s
     return [
         Problem(
             f"keyslot {slot} holds neither the machine key nor the recovery key, and is left "
-            "alone: remove it with deploys/rotate_volume_keys.py --data "
-            f"volumes_keyslot_confirm=HOST/VOLUME/{slot}, or declare it in volumes_extra_keyslots",
+            "alone: remove it with `strongbox run rotate-volume-keys --volumes-keyslot-confirm "
+            f"HOST/VOLUME/{slot}`, or declare it in volumes_extra_keyslots",
             names_its_fix=True,
         )
         for slot in sorted(seen.unknown_keyslots - goal.kill - goal.extra)
@@ -356,15 +356,15 @@ def check_intact_and_not_reencrypting(
     """
     if not whole:
         raise KeyRepairNeededError(
-            "its LUKS header is damaged or missing: restore it with deploys/restore_header.py "
-            f"--data volumes_restore={name} before its keys are changed (a new volume is set up by "
-            "deploys/site.py)"
+            "its LUKS header is damaged or missing: restore it with `strongbox run restore-header "
+            f"--volumes-restore {name}` before its keys are changed (a new volume is set up by "
+            "`strongbox run site`)"
         )
     if requirements:
         raise KeyRepairNeededError(
             f"a re-encryption is unfinished ({', '.join(requirements)}): finish it with "
-            f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={name} before its keys "
-            "are changed"
+            f"`strongbox run reencrypt-volumes --volumes-reencrypt-confirm {name}` before its "
+            "keys are changed"
         )
 
 

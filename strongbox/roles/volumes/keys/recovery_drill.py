@@ -35,7 +35,8 @@ def run_recovery_drill(
         token = observed.get_current_token(purpose)
         if token is None:
             raise OperatorError(
-                f"{volume.name} has no {purpose.display_name}: run deploys/site.py, which adds it"
+                f"{volume.name} has no {purpose.display_name}: run `strongbox run site`, which "
+                "adds it"
             )
         executor.check_key_opens_keyslot(header, token)
     backups = executor.records.list_header_backups(volume.make_encryption_context("header"))
@@ -47,7 +48,7 @@ def run_recovery_drill(
     if hashlib.sha256(image).hexdigest() != header.image:
         raise OperatorError(
             f"the newest header backup of {volume.name} does not match its current header: run "
-            "deploys/site.py to take a new one"
+            "`strongbox run site` to take a new one"
         )
     holders = executor.custody.opened_as()
     tested = _identify_keys(volume, header)
@@ -98,7 +99,7 @@ def find_drills_of_former_keys(
             if has_changed:
                 findings.append(
                     f"volume {volume.volume!r}: its keys have changed since {holder} tested them "
-                    f"on {dates[volume.name]}: pyinfra INVENTORY deploys/try_keys.py"
+                    f"on {dates[volume.name]}: strongbox run try-keys"
                 )
     return findings
 
@@ -113,22 +114,22 @@ def find_overdue_drills(keys: VolumesHost, days: int) -> list[str]:
             if last is not None and last > today:
                 findings.append(
                     f"volume {volume.volume!r}: the key test of {holder} is dated {last}, which "
-                    "is in the future: correct that operator's clock, and run deploys/try_keys.py"
+                    "is in the future: correct that operator's clock, and run `strongbox run "
+                    "try-keys`"
                 )
             elif last is None and volume.name in recovery_drill_log.read_drill_dates(
                 keys.records_dir, holder
             ):
                 findings.append(
                     f"volume {volume.volume!r}: the key test of {holder} is not in the trust "
-                    "anchor, where earlier releases did not record it: repeat it with pyinfra "
-                    "INVENTORY deploys/try_keys.py"
+                    "anchor, where earlier releases did not record it: repeat it with strongbox "
+                    "run try-keys"
                 )
             elif last is None or (today - last).days > days:
                 when = f"since {last}" if last else "yet"
                 findings.append(
                     f"volume {volume.volume!r}: {holder} has not tested its keys {when}; "
-                    f"custody_try_days requires a test every {days} days: pyinfra INVENTORY "
-                    "deploys/try_keys.py"
+                    f"custody_try_days requires a test every {days} days: strongbox run try-keys"
                 )
     return findings
 

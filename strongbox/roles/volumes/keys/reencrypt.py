@@ -68,7 +68,7 @@ def _check_can_reencrypt(volume: LuksVolume, found: LuksHeader, offline: bool = 
     check_device_has_volume_uuid(volume, found)
     plan.check_intact_and_not_reencrypting((), found.is_intact, volume.name)
     if not found.holders and not offline:
-        raise OperatorError(f"{volume.name} is not open: open it with deploys/unlock.py first")
+        raise OperatorError(f"{volume.name} is not open: open it with `strongbox run unlock` first")
 
 
 @dataclass(frozen=True)

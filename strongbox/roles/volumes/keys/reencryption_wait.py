@@ -59,7 +59,7 @@ def follow_reencryption(host: Any, volume: LuksVolume, rewrite: Callable[[], Non
             if status.is_unfinished:
                 raise OperatorError(
                     f"the re-encryption has stopped at {status.done:.0%}: run again to resume it; "
-                    "if the host has rebooted, run deploys/unlock.py first"
+                    "if the host has rebooted, run `strongbox run unlock` first"
                 )
     except SessionError as error:
         raise OperatorError(str(error)) from None

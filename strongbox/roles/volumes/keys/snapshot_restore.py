@@ -57,9 +57,9 @@ def open_restored_volumes(volumes: VolumesHost) -> None:
     for volume in volumes.luks_volumes:
         if volume.confirmed:
             add_next_step(
-                f"if the former volume key of {volume.name} may have leaked, run "
-                "pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
-                f"volumes_reencrypt_confirm={volume.name} after deploys/site.py"
+                f"if the former volume key of {volume.name} may have leaked, run `strongbox run "
+                f"reencrypt-volumes --volumes-reencrypt-confirm {volume.name}` after `strongbox "
+                "run site`"
             )
         _update_header(name="Keys: replace a snapshot's header", volume=volume, keys=volumes)
     barrier(name="wait for all hosts: headers are replaced", label="headers are replaced")
@@ -72,10 +72,7 @@ def open_restored_volumes(volumes: VolumesHost) -> None:
             set_up=False,
             predicted=replace(volumes, settings=volumes.settings.model_copy(update=every)),
         )
-    add_next_step(
-        "once all volumes are open, install and start the services: "
-        "pyinfra INVENTORY deploys/site.py"
-    )
+    add_next_step("once all volumes are open, install and start the services: strongbox run site")
     add_next_step("then follow the remaining steps of the restore in `strongbox help backup`")
 
 
@@ -127,16 +124,16 @@ def _require_confirmations(keys: VolumesHost) -> Commands:
             f"{', '.join(without_backup)}: no volume was opened, as no header backup fits the "
             "disk. Check that it was made from the snapshot, and that the key backups are the "
             "newest. Confirm it if the snapshot is from before a re-encryption or replacement and "
-            "nobody else could write to it, or if it is lost and deploys/site.py is to format the "
-            "empty disk."
+            "nobody else could write to it, or if it is lost and `strongbox run site` is to "
+            "format the empty disk."
         )
     if problems:
         confirmed = ",".join(
             filter(None, [keys.settings.header_confirm, *unlisted, *without_backup])
         )
         command = (
-            f"To confirm: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}={keys.cluster} "
-            f"--data volumes_header_confirm={confirmed}"
+            f"To confirm: strongbox run unlock --volumes-snapshot-confirm {keys.cluster} "
+            f"--volumes-header-confirm {confirmed}"
         )
         raise OperationError("\n    ".join([*problems, command]))
     yield from ()

@@ -313,9 +313,9 @@ class KeyExecutor:
         for token in filter(None, map(found.keyslots_and_tokens.get_current_token, Purpose)):
             if not self.can_key_open_keyslot(found, token):
                 raise OperatorError(
-                    f"the {token.purpose.display_name} of {self.volume.name} does not open keyslot "
-                    f"{token.slot}, so the header is not backed up: restore it with "
-                    f"deploys/restore_header.py --data volumes_restore={self.volume.name}"
+                    f"the {token.purpose.display_name} of {self.volume.name} does not open "
+                    f"keyslot {token.slot}, so the header is not backed up: restore it with "
+                    f"`strongbox run restore-header --volumes-restore {self.volume.name}`"
                 )
             if token.purpose is Purpose.RECOVERY:
                 pin = pin.with_entries(
@@ -498,8 +498,8 @@ class KeyExecutor:
         if opened := run_key_query(self.runner, call):
             raise OperatorError(
                 f"the old {old.purpose.display_name} of {self.volume.name} still opens keyslot "
-                f"{opened[0]}, so the rotation is not complete: run deploys/rotate_volume_keys.py "
-                f"--data volumes_keyslot_confirm={self.volume.name}/{opened[0]}"
+                f"{opened[0]}, so the rotation is not complete: run `strongbox run "
+                f"rotate-volume-keys --volumes-keyslot-confirm {self.volume.name}/{opened[0]}`"
             )
 
     def run_call(self, call: HostCall[T]) -> T:
@@ -527,10 +527,10 @@ class KeyExecutor:
             )
             raise ScriptError(
                 f"{error}: {named} does not match that keyslot; nothing was changed. Restore the "
-                "header: pyinfra INVENTORY deploys/restore_header.py --data "
-                f"volumes_restore={self.volume.name}. Only if you changed that keyslot yourself "
-                f"and {other_key}, remove the token on the host instead (cryptsetup token remove "
-                f"--token-id {keys[-1].id} {self.volume.device}), and run again",
+                f"header: strongbox run restore-header --volumes-restore {self.volume.name}. Only "
+                f"if you changed that keyslot yourself and {other_key}, remove the token on the "
+                f"host instead (cryptsetup token remove --token-id {keys[-1].id} "
+                f"{self.volume.device}), and run again",
                 WRONG_KEY,
                 error.kind,
             ) from None

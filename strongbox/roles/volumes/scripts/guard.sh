@@ -63,7 +63,7 @@ authenticate() { # MAJOR:MINOR MAPPING
     pair=$(sample "$1" 0)$(ciphertext "$1") || :
     [ "${#pair}" = 64 ] || refuse "$dir: the first block of /dev/mapper/$2 cannot be read with python3: see dmesg"
     measured=$(printf %s "$pair" | sha256sum)
-    problem="cannot be authenticated, as $pins has no check value of its volume key: run deploys/unlock.py"
+    problem="cannot be authenticated, as $pins has no check value of its volume key: run \`strongbox run unlock\`"
     [ -r "$pins/$uuid.check" ] || refuse "$dir: /dev/mapper/$2 $problem"
     while read -r value key; do
         [ -n "$key" ] && grep -qsF "volume_key\": \"$key\"" "$pins/$uuid.json" || continue
@@ -101,7 +101,7 @@ opened() { # MAPPING
 }
 
 [ $# -gt 0 ] || refuse "no folder was given: pass the folders to check as arguments"
-[ -r "$declared" ] || refuse "$declared does not exist: run deploys/site.py"
+[ -r "$declared" ] || refuse "$declared does not exist: run \`strongbox run site\`"
 checked=
 for dir; do
     [ -d "$dir" ] && here=$(readlink -f -- "$dir") || here=$dir
@@ -116,12 +116,12 @@ for dir; do
     [ -n "$wanted" ] || refuse "$dir is not on a declared volume: it would be unencrypted; check volumes_layout"
     mounted=$(awk -v p="$wanted" '$5 == p { print $3 }' /proc/self/mountinfo | tail -n 1)
     if [ -z "$mounted" ]; then
-        [ "$how" = luks ] || refuse "$dir: the EBS volume $what is not mounted on $wanted: run deploys/site.py"
+        [ "$how" = luks ] || refuse "$dir: the EBS volume $what is not mounted on $wanted: run \`strongbox run site\`"
         ! opened "$what" ||
-            refuse "$dir: /dev/mapper/$what is open but not mounted on $wanted: run deploys/unlock.py"
-        refuse "$dir would be unencrypted: $what is closed; run deploys/unlock.py"
+            refuse "$dir: /dev/mapper/$what is open but not mounted on $wanted: run \`strongbox run unlock\`"
+        refuse "$dir would be unencrypted: $what is closed; run \`strongbox run unlock\`"
     fi
-    [ -d "$here" ] || refuse "$dir does not exist: run deploys/site.py"
+    [ -d "$here" ] || refuse "$dir does not exist: run \`strongbox run site\`"
     # The file system that the folder is really in: nothing may be mounted over it.
     number=$(stat -c %d -- "$here" 2>/dev/null) || refuse "$dir cannot be inspected: stat failed; see dmesg"
     # As major(3) and minor(3). Before coreutils 9, stat has no format for them.
@@ -135,9 +135,9 @@ for dir; do
     sys=$(readlink -f -- "$sys")
     case $how in
         luks)
-            encrypted "$sys" || refuse "$dir: the device behind $wanted is not dm-crypt: unmount it, and run deploys/unlock.py"
+            encrypted "$sys" || refuse "$dir: the device behind $wanted is not dm-crypt: unmount it, and run \`strongbox run unlock\`"
             [ "$(cat "$sys/dm/name" 2>/dev/null)" = "$what" ] ||
-                refuse "$dir: a device other than /dev/mapper/$what is mounted on $wanted: unmount it, and run deploys/unlock.py"
+                refuse "$dir: a device other than /dev/mapper/$what is mounted on $wanted: unmount it, and run \`strongbox run unlock\`"
             [ "$mounted" = "$checked" ] || strong "$mounted" ||
                 refuse "$dir: /dev/mapper/$what does not encrypt with AES-256-XTS: see dmsetup table $what"
             [ "$mounted" = "$checked" ] || authenticate "$mounted" "$what"
@@ -147,6 +147,6 @@ for dir; do
             [ "$(serial "$sys")" = "$(printf %s "$what" | tr -d -)" ] ||
                 refuse "$dir: the disk behind $wanted is not the EBS volume $what: check ebs_volume in volumes_layout"
             [ "$(stat -c %U "$verified" 2>/dev/null)" = root ] && grep -qs "^$what " "$verified" ||
-                refuse "$dir: the EBS volume $what is not verified as encrypted: run deploys/ebs.py" ;;
+                refuse "$dir: the EBS volume $what is not verified as encrypted: run \`strongbox run ebs\`" ;;
     esac
 done

@@ -74,7 +74,7 @@ def test_service_that_cannot_reload_certificates_is_refused_before_any_change(
 
     outlook(False)
     with pytest.raises(
-        CertificateError, match=r"by an older strongbox release.*run deploys/site.py first"
+        CertificateError, match=r"by an older strongbox release.*run `strongbox run site` first"
     ):
         outlook(True)
 
@@ -133,7 +133,7 @@ def test_expiry_recovery_is_refused_while_the_cluster_is_available(
         with pytest.raises(CertificateError, match="the cluster is available") as raised:
             outlook()
         assert f"{KAFKA}: {INTERNAL}: expired on" in str(raised.value)
-        assert "pyinfra INVENTORY deploys/rotate_certs.py without it" in str(raised.value)
+        assert "strongbox run rotate-certs without it" in str(raised.value)
     else:
         outlook()
         assert "then all services restart" in capsys.readouterr().err
@@ -161,7 +161,7 @@ def test_new_cluster_ca_does_not_issue_until_the_siem_trusts_it(
             made.run(check_old_cas_unused)
         reason, command = str(raised.value).splitlines()
         assert "audit_siem" in reason and "cluster-g2.offered.crt" in reason
-        assert command.endswith("rotate_certs.py --data rotate_siem_trusts=cluster-g2")
+        assert command.endswith("rotate-certs --rotate-siem-trusts cluster-g2")
         assert advance(rotate_siem_trusts="cluster-g2") is RotationStage.ISSUING
     assert advance() is RotationStage.ISSUING
 

@@ -44,7 +44,7 @@ def test_limit_is_refused_for_rotate_certs_included_from_another_deploy(
     [
         ("erase_volumes", ("--data", "skip_hosts=@fake/zk1"), "needs all hosts"),
         ("rotate_volume_keys", ("--data", "rotate_without=@fake/zk1"), "needs all hosts"),
-        ("site", ("--data", "move_off=@fake/kafka1"), "is for deploys/move_partitions.py only"),
+        ("site", ("--data", "move_off=@fake/kafka1"), "is for `strongbox run move-partitions"),
         ("site", ("deploys/prove.py", "-y"), "run it alone"),
         ("site", ("deploys/verify.py",), "run it alone"),
         ("migrate_to_kraft", ("--dry",), "needs hosts in both groups"),

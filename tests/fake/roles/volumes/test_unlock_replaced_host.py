@@ -54,7 +54,7 @@ def replaced(inventory):
 def test_replacement_host_is_prepared_and_mounted_but_no_service_starts(replaced, pyinfra):
     replaced.data("kafka1")["volumes_host"] = "former.test"
     result = pyinfra(replaced, "deploys/unlock.py", "--dry", "--json")
-    ended(result, 0, "this run starts no service: run deploys/site.py next")
+    ended(result, 0, "this run starts no service: run `strongbox run site")
     changes = [
         item["name"] for item in json.loads(result.stdout)["plan"] if item["hosts_with_change"]
     ]
