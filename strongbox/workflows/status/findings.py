@@ -473,8 +473,7 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
         if host.unreachable:
             fix = (
                 f"meanwhile, add {format_option('skip_hosts', _join_dead_hosts(status))} to "
-                "deploys; bring "
-                f"the host back, then: {UNLOCK}"
+                f"deploys; bring the host back, then: {UNLOCK}"
             )
             if _has_no_replicas(status, host):
                 fix = (
