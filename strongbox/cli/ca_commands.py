@@ -11,6 +11,7 @@ from rich.console import Console
 from strongbox.cli.ca_chain_commands import ca_import, ca_request
 from strongbox.cli.ca_policy import ca_policy
 from strongbox.cli.ca_sign import ca_sign, list_issuers_files
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import (
     build_table,
     inventory_option,
@@ -210,7 +211,7 @@ def _require_listed_files(cluster: Cluster, anchor: Path, now: datetime.datetime
         listed = trusted_issuers.read_listed(anchor, file)
         trusted_issuers.reject_unlisted(anchor, file, cas, listed)
     for path in trusted_csrs.require_listed_csrs(cluster.ca_folder, anchor):
-        click.echo(
+        echo_advice(
             f"warning: {anchor} does not list {path}, so do not submit it: delete it, and run "
             "`strongbox run site` for a new one",
             err=True,

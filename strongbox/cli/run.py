@@ -180,7 +180,9 @@ def _build_setting_option(row: SettingRow, deploy: str) -> click.Option:
     flag = format_flag(row.key)
     text = re.sub(r" ?For one run[^:]*: --data \S+", "", row.meaning)
     text = text.replace(f"`strongbox run {deploy}`", "the deploy")
-    text = re.sub(r"\b[a-z]+(_[a-z]+)+\b", partial(_name_as_option, deploy), text)
+    text = re.sub(
+        r"\b([a-z]+(?:_[a-z]+)+\b|[a-z]+(?==))(=?)", partial(_name_as_option, deploy), text
+    )
     if row.kind == "boolean":
         return click.Option([f"{flag}/--no-{flag[2:]}"], default=None, help=text)
     choices = re.findall(r'`"(.*?)"`', row.kind)
@@ -201,7 +203,8 @@ def _build_setting_option(row: SettingRow, deploy: str) -> click.Option:
 
 
 def _name_as_option(deploy: str, setting: re.Match[str]) -> str:
-    return format_flag(setting[0]) if has_flag(deploy, setting[0]) else setting[0]
+    key, equals = setting.groups()
+    return format_flag(key) + equals.replace("=", " ") if has_flag(deploy, key) else setting[0]
 
 
 def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -> Iterator[str]:

@@ -44,7 +44,7 @@ CONFIRM_SETTING = "common_identity_confirm"
 SSH_KEY_SETTING = "volumes_unlock_on_ssh_key"
 #: How a refusal tells the operator to pass the confirmation, which replaces ``{}``.
 BY_REPEATING = "repeat the command with {}"
-BY_UNLOCKING = "run `strongbox run unlock {}`"
+BY_UNLOCKING = "run `strongbox run unlock` with {}"
 _LONGEST_NAME = 200  # a DNS name can be too long for a file
 # In the confirmation, a host's name may be followed by the pin that is to be replaced, or by the
 # fingerprint on its console.

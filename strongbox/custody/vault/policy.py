@@ -81,7 +81,7 @@ def render_vault_setup(cluster: str, hosts: Sequence[str], settings: _VaultKeys)
         f"{IF_NAMES_FREE}vault policy write {operator} - <<'END'",
         render_transit_policy_rule("encrypt", wrapping_key, [cluster_prefix]),
         *(render_transit_policy_rule("decrypt", item, [cluster_prefix]) for item in decrypt_keys),
-        f'path "{key}" {{ capabilities = ["read"] }}  # its dates, for `strongbox run verify`',
+        f'path "{key}" {{ capabilities = ["read"] }}  # its dates, for verifications',
         "END",
     ]
     if hosts:

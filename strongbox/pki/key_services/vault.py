@@ -122,7 +122,7 @@ path "{mount}/sign/{names}" {{
 }}
 END
 
-# For deploys/verify.py.
+# For verifications.
 {IF_NAMES_FREE}vault policy write strongbox-{cluster}-ca-read - <<'END'
 path "{mount}/keys/{names}" {{
   capabilities = ["read"]

@@ -6,18 +6,19 @@ import shlex
 import sqlite3
 import subprocess
 import sys
-from dataclasses import replace
 from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
 
 import pytest
+import yaml
 from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, manual
-from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
+from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.engine.removed_settings import RENAMED_SETTINGS
+from strongbox.operator_io.suggested_commands import format_run_command
 from tests.support.cli.help import parse, run
 from tests.support.engine.settings import cluster
 
@@ -56,17 +57,20 @@ def test_each_command_has_a_summary_and_examples_that_parse(entry, tmp_path, mon
     (tmp_path / "siem-export.jsonl").touch()
     assert entry.text.split("\n\n")[0] == entry.summary and entry.summary.endswith(".")
     found = examples(entry)
-    if entry.name.startswith("deploys/"):
-        # The source has the same examples for pyinfra, whose settings are validated below.
-        found += examples(replace(entry, text=read_docstring(PROJECT / "strongbox" / entry.name)))
     own = "strongbox prove" if entry.name == "deploys/prove.py" else entry.name
+    own = re.sub(r"deploys/(\w+)\.py", lambda it: format_run_command(it[1]), own)
     assert any(own in " ".join(words) for words in found)
+    (tmp_path / "inventories").mkdir()
+    for name in ("config.py", "inventories/prod.py"):
+        (tmp_path / name).touch()
     for words in found:
-        if words[0] == "strongbox":
-            parse(words)
+        parse(words)
+        if words[1] != "run" or not entry.name.startswith("deploys/"):
             continue
-        assert (PROJECT / words[2]).is_file()
-        data = dict(word.split("=") for word in words[3:] if word not in ("--data", "--dry"))
+        printed = shlex.split(CliRunner().invoke(main, [*words[1:], "--print-command"]).stdout)
+        assert printed[0] == "pyinfra"
+        data = dict(word.split("=") for word in printed if "=" in word)
+        data = {key: yaml.safe_load(value) for key, value in data.items()}
         assert not data.keys() & RENAMED_SETTINGS
         assert cluster(**data)
 

@@ -53,7 +53,7 @@ def test_locked_volume_is_one_finding_listed_before_the_under_replication_it_cau
     status = cluster({"kafka2": locked}, partitions=[replace(IN_SYNC, isr=frozenset({1, 3}))])
     assert [*format_status(status, list_findings(status))][:4] == [
         "critical: kafka2: locked: volume main",
-        "    fix: pyinfra INVENTORY deploys/unlock.py",
+        "    fix: strongbox run unlock",
         "warning: 1 partition under-replicated: orders-0; replicas missing on broker 2",
         "",
     ]
@@ -63,7 +63,7 @@ def test_suggested_fix_commands_use_skip_hosts_for_unreachable_hosts():
     status = cluster({"zk3": DEAD, "kafka1": {"service": "stopped"}}, rotating_cas=["clients"])
     assert [item.fix.partition("deploys/")[2] for item in list_findings(status)] == [
         "unlock.py",
-        "unlock.py --data skip_hosts=zk3",
+        "strongbox run unlock --skip-hosts zk3",
         "rotate_certs.py",
     ]
     dead, _, rotation = list_findings(status)
@@ -101,7 +101,7 @@ def test_disk_usage_is_reported_as_a_crash_loops_cause_only_when_the_disk_is_ful
 @pytest.mark.parametrize(("hosts", "recovers"), [(["kafka1"], False), (["kafka1", "zk1"], True)])
 def test_recovery_is_advised_only_if_certificates_of_several_hosts_have_expired(hosts, recovers):
     (finding,) = list_findings(cluster({}, certificates=[*map(expired, hosts)]))
-    assert (finding.hosts, "rotate=recover" in finding.fix) == (hosts, recovers)
+    assert (finding.hosts, "--rotate recover" in finding.fix) == (hosts, recovers)
 
 
 def test_each_partition_is_counted_once_in_its_most_severe_state():
@@ -132,7 +132,7 @@ def test_unreadable_quorum_is_reported_as_unknown_and_not_as_lost():
 def test_growing_a_full_disk_is_advised_only_for_managed_volumes(percent):
     disks = {"disk_percent": {"/srv": percent, "/": percent}, "volume_mounts": ["/srv"]}
     volume, root = list_findings(cluster({"kafka1": disks}))
-    assert "'Grow a volume'" in volume.fix and "deploys/site.py" in volume.fix
+    assert "'Grow a volume'" in volume.fix and "strongbox run site" in volume.fix
     assert "Grow" not in root.fix
 
 
@@ -141,15 +141,15 @@ def test_unfinished_changes_of_volume_keys_name_the_command_that_finishes_them()
     status = cluster({"kafka1": {"reencrypting": ["k1.test/main"]}, "zk1": unrotated,
                       "zk2": unrotated})  # fmt: skip
     assert [(it.hosts, it.fix.partition("deploys/")[2]) for it in list_findings(status)] == [
-        (["kafka1"], "reencrypt_volumes.py --data volumes_reencrypt_confirm=k1.test/main"),
-        (["zk1", "zk2"], "rotate_volume_keys.py --data volumes_rotate=all"),
+        (["kafka1"], "strongbox run reencrypt-volumes --volumes-reencrypt-confirm k1.test/main"),
+        (["zk1", "zk2"], "strongbox run rotate-volume-keys --volumes-rotate all"),
     ]
 
 
 def test_host_that_missed_a_certificate_renewal_is_a_finding():
     (finding,) = list_findings(cluster({}, missed_renewal=["kafka2"]))
     assert (finding.id, finding.hosts) == ("rotation.missed", ["kafka2"])
-    assert finding.fix.endswith("deploys/site.py")
+    assert finding.fix.endswith("strongbox run site")
 
 
 def test_unreachable_shared_host_is_one_finding_and_a_failing_service_is_named():

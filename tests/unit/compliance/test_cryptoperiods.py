@@ -306,7 +306,7 @@ def test_overdue_ca_is_reported_with_its_rotation_command():
     old, new = (
         crypto_assets.list_ca_inventory_entries(make_cluster(it)[0]) for it in (THEN, THEN + YEAR)
     )
-    command = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=cluster"
+    command = "strongbox run rotate-certs --rotate ca --rotate-ca cluster"
     assert command in [line.partition("Rotate it: ")[2] for line in judged(old).evidence]
     assert judged(new).outcome is CheckOutcome.HOLDS
 

@@ -154,7 +154,7 @@ def describe_files(role):
 
 
 def defines_check(source, check_id):
-    definition = rf'(define_check\(|Check\(|_ID =)\s*"{re.escape(check_id)}"'
+    definition = rf'(define_check\(|Check\(|_ID =|_CHECK =)\s*"{re.escape(check_id)}"'
     return f'"{check_id}"' in source and re.search(definition, source)
 
 

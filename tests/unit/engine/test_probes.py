@@ -143,7 +143,7 @@ def test_failing_probe_raises_with_the_host_and_the_cause(here):
             "",
             False,
             True,
-            "python3 is not installed on the host: run deploys/site.py to install it",
+            "python3 is not installed on the host: run `strongbox run site` to install it",
         ),
         ("", True, False, None),
         ("fails", False, False, None),  # a failure of unknown cause gets no default result

@@ -137,7 +137,7 @@ def test_form_ends_with_its_command():
 
 @cache
 def list_messages():
-    """Return each text in the source that names a deploy or INVENTORY, with x for its values."""
+    """Return each text in the source that names a deploy or INVENTORY, with X for its values."""
     texts = set()
     for path in PACKAGE.rglob("*.py"):
         if "new" in path.relative_to(PACKAGE).parts:
@@ -145,17 +145,17 @@ def list_messages():
         if path.name in ("suggested_commands.py", "command_reference.py", "deploy_commands.py"):
             continue
         if re.search("deploys/|INVENTORY|strongbox run", source := path.read_text()):
-            texts |= {it.render("x") for it in list_string_literals(source) if not it.is_docstring}
-    named = re.compile(r"deploys/(?!x\.py)\w+\.py| INVENTORY|strongbox run \w")
+            texts |= {it.render("X") for it in list_string_literals(source) if not it.is_docstring}
+    named = re.compile(r"deploys/(?!X\.py)\w+\.py| INVENTORY|strongbox run \w")
     return sorted(filter(named.search, texts))
 
 
 def test_no_message_names_a_deploy_by_its_file():
-    assert [it for it in list_messages() if re.search(r"deploys/\w+\.py|pyinfra INV", it)] == []
+    assert [it for it in list_messages() if re.search(r"deploys/[a-z_]+\.py|pyinfra INV", it)] == []
 
 
 def test_every_suggested_deploy_exists_and_has_the_suggested_options():
-    run = r"strongbox run ((?!x\b)[a-z-]+)((?: --[a-z-]+(?: [\w/=,{}-]*\w)?)*)"
+    run = r"strongbox run ([a-z-]+)((?: --[a-z-]+(?: [\w/=,{}-]*\w)?)*)"
     found = {*re.findall(run, "\n".join(list_messages()))}
     assert len(found) > 30
     for name, options in found:

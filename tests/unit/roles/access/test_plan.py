@@ -182,7 +182,7 @@ def test_replication_factor_mismatch_is_reported_without_blocking_other_changes(
     wanted = DesiredAccess({"orders": Topic(0, count)})
     assert find_partition_decreases(found, wanted) == [], "all else can be done"
     lines = find_replication_factor_mismatches(found, wanted)
-    assert ["deploys/move_partitions.py" in line for line in lines] == [True] * (count != 2)
+    assert ["strongbox run move-partitions" in line for line in lines] == [True] * (count != 2)
 
 
 def test_equal_numbers_in_different_notation_are_not_a_topic_config_change() -> None:

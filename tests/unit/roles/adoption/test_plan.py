@@ -108,7 +108,10 @@ SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=
         (ALONE, "the next run closes the plaintext ports, .*adopt_finalise"),
         (replace(ALONE, plaintext=["shop"]), "shop"),
         (replace(ALONE, refused=["shop: Write topic a"]), "access_acls(.|\n)*shop: Write"),
-        (replace(ALONE, strange=["old: All topic *"]), "deploys/access.py(.|\\n)*old: All topic"),
+        (
+            replace(ALONE, strange=["old: All topic *"]),
+            ("strongbox run access(.|\\n)*old: All topic"),
+        ),
         (replace(ALONE, serves=False), Phase.ALONE),  # a run was killed
         (replace(ALONE, configured=Phase.CLOSED, serves=False), Phase.CLOSED),
         (replace(ALONE, configured=Phase.CLOSED), "metadata"),

@@ -65,7 +65,7 @@ def test_missing_keystore_is_reported_as_the_health_error(asked):
     assert start == f"openssl cannot read {keystore}.gone"
     assert f"{keystore}.gone"[:80] in reason
     assert advice == (
-        "the keystore is missing or damaged, or its password is wrong; run deploys/site.py"
+        "the keystore is missing or damaged, or its password is wrong; run `strongbox run site`"
     )
 
 

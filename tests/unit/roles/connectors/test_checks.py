@@ -30,7 +30,7 @@ WANTED = DesiredConnectors({"shop-db": CONFIG | {"password": f"${{dir:{PLACE}/0:
         ({"shop-db": (CONFIG, "UNASSIGNED")}, ["shop-db: the connector or a task is not running"]),
         (
             {"shop-db": (CONFIG | {"a": "b"}, "RUNNING")},  # a value may be a secret
-            ["shop-db: a is not as declared: run deploys/connectors.py"],
+            ["shop-db: a is not as declared: run `strongbox run connectors`"],
         ),
         (
             {"shop-db": (CONFIG, "RUNNING"), "own": (CONFIG, "RUNNING")},

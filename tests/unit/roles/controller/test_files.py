@@ -186,7 +186,7 @@ def test_controllers_get_only_the_broker_settings_that_they_enforce():
 
 def test_no_folder_is_formatted_while_its_volume_is_missing(tmp_path):
     of = replace(host(), guard=UnitGuard(("/", str(tmp_path))))
-    with pytest.raises(HostCallError, match=r"or deploys/site.py when it is new$"):
+    with pytest.raises(HostCallError, match=r"or `strongbox run site` when it is new$"):
         call_locally(of.quorum.format_storage_call(of, of.properties))
 
 

@@ -41,7 +41,7 @@ def test_enlargement_ends_when_the_host_sees_the_new_size(seed, monkeypatch, tmp
     enlarge(broker, 20)
     assert size_on_host(broker, volume) == 20
     assert cloud.timeline.current["modification"][volume]["ModificationState"] == "optimizing"
-    assert "deploys/site.py" in broker.messages[-1]
+    assert "strongbox run site" in broker.messages[-1]
     broker.provision()
     assert (cloud.changes, cloud.denied) == (["ModifyVolume"], [])
 

@@ -90,7 +90,7 @@ def test_check_fails_until_the_unencrypted_volume_and_its_snapshots_are_deleted(
     left = {old, backup, *broker.truth("Snapshot")}
     findings = verify()["FINDING"]
     assert sorted(line.split()[0] for line in findings) == sorted(left)
-    assert f"--data ebs_delete_old={old}" in "".join(findings)
+    assert f"--ebs-delete-old {old}" in "".join(findings)
 
     broker.delete_old(old)
     assert [line.split()[0] for line in verify()["FINDING"]] == [backup]

@@ -200,7 +200,7 @@ def test_broker_is_not_started_if_its_unlocked_volumes_are_empty(
 ) -> None:
     empty = observed(nodes[NAMES[0]], running=False, has_data=False)
     with pytest.raises(
-        OperationError, match=r"empty when they were unlocked: run deploys/site\.py"
+        OperationError, match=r"empty when they were unlocked: run `strongbox run site`"
     ):
         start_of(empty, nodes, was_closed=True)
     full = observed(nodes[NAMES[0]], running=False)

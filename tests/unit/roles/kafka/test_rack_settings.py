@@ -104,7 +104,7 @@ def test_replicas_that_share_a_rack_are_a_finding():
         cluster_report(RACKS, (1, 2, 3), (1, 2, 4), (1,), (1, 2, 3, 4), (4, 1)), RACKS
     )
     assert found.wrong == [
-        "replicas share a rack in 2 partitions (t-1, t-4): run deploys/move_partitions.py"
+        "replicas share a rack in 2 partitions (t-1, t-4): run `strongbox run move-partitions`"
     ]
 
 

@@ -140,7 +140,7 @@ def test_refusal_lists_ten_partitions_and_counts_the_rest() -> None:
     assert lines[1].startswith("    single-0 has too few replicas for a safe")
     assert sum(line.startswith("    t-") for line in lines) == 9
     assert "    and 5 more" in lines
-    assert "deploys/move_partitions.py" in lines[-3]
+    assert "strongbox run move-partitions" in lines[-3]
     assert "run again when they have caught up" in lines[-2]
     assert "--data kafka_allow_unsafe_restart=True" in lines[-1]
 

@@ -16,7 +16,7 @@ from strongbox.system.archive_spec import Archive, ArchiveError, resolve_archive
 URL = "https://mirror.example/kafka"
 OPEN = (
     "kafka 3.9.0 has CVE-2025-27818, so anyone who may alter a broker can run code on it: upgrade "
-    "to a later release, and run deploys/site.py"
+    "to a later release, and run `strongbox run site`"
 )
 
 # The beginning of the SHA-512 that Apache publishes for each archive.

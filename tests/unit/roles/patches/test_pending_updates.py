@@ -20,7 +20,7 @@ def test_installed_update_stays_pending_until_it_is_running(monkeypatch, install
 
     assert not find_overdue(installed)
     (finding,) = find_overdue(installed, "missing since 2020-01-01: a")
-    assert "deploys/patch_hosts.py" in finding
+    assert "strongbox run patch-hosts" in finding
     assert find_overdue(installed, finding)
     assert not find_overdue(PendingUpdates(), finding)
 

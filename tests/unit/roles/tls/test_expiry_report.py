@@ -41,10 +41,10 @@ def store(leaf=LEAF):
     [
         (1, "", ""),
         (243, "", ""),
-        (244, "renewal is due", "deploys/rotate_certs.py"),
-        (364, "renewal is due", "deploys/rotate_certs.py"),
+        (244, "renewal is due", "strongbox run rotate-certs"),
+        (364, "renewal is due", "strongbox run rotate-certs"),
         (366, "expired", "--data rotate=recover"),
-        (-1, "not valid yet", "deploys/rotate_certs.py"),
+        (-1, "not valid yet", "strongbox run rotate-certs"),
     ],
 )
 def test_keystore_is_reported_as_valid_due_or_expired_by_age(days, problem, remedy):
@@ -169,7 +169,7 @@ def test_expiring_external_ca_is_reported_with_advice_on_its_successor():
     )
     assert report_after(1001, signing_ca.root("Bank root 2", NOW).certificate) == (
         "expired",
-        "remove it from company.pem, then pyinfra INVENTORY deploys/site.py",
+        "remove it from company.pem, then strongbox run site",
     )
 
 

@@ -30,7 +30,7 @@ def test_restore_outlasts_other_changes_and_is_reported(file, tmp_path):
     listed = finish_restore_deploy("site", file)
     scope = RevocationScope("pay", tmp_path, tmp_path / "trust", ["b"], ["b"], ["b"])
     assert plan_revocations(scope, {"b": listed}, NOW).stale == [
-        "the restore of b is unfinished, so applications are denied: run deploys/access.py"
+        "the restore of b is unfinished, so applications are denied: run `strongbox run access`"
     ]
     listed = finish_restore_deploy("access", file)
     assert (listed.restore_awaits, listed.entries) == ((), (_ENTRY,))

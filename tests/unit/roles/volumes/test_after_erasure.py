@@ -78,7 +78,7 @@ def test_decommissioned_host_is_followed_by_revoking_its_certificates():
     keys = declare()
     settings = keys.settings.model_copy(update={"decommission": True, "unlock": "manual"})
     (step,) = after_erasure._list_steps_for_host(replace(keys, settings=settings), [])
-    assert step.endswith("revoke its certificates: pyinfra INVENTORY deploys/site.py")
+    assert step.endswith("revoke its certificates: strongbox run site")
 
 
 @pytest.mark.parametrize(

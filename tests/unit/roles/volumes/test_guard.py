@@ -126,7 +126,7 @@ def test_folder_outside_all_volumes_is_refused(host: Host) -> None:
 def test_missing_volume_list_is_refused(host: Host) -> None:
     assert subprocess.run(["sh", host.root / "none"], check=False).returncode != 0
     (host.root / "etc/strongbox/volumes").unlink()
-    assert "run deploys/site.py" in host.refusal()
+    assert "run `strongbox run site`" in host.refusal()
 
 
 def test_device_without_dm_crypt_is_refused(host: Host) -> None:

@@ -150,7 +150,7 @@ def test_a_closed_volume_is_opened_with_its_own_key() -> None:
         commands = run.commands(set_up=False)
         assert scripts(commands) == ["open_luks_volume", "mount_volume"]
         assert arguments(commands[0])[3][:2] == ["--allow-discards", "--perf-no_read_workqueue"]
-        with pytest.raises(OperationError, match=r"deploys/unlock\.py"):
+        with pytest.raises(OperationError, match=r"strongbox run unlock"):
             check_all_volumes_unlocked({NAME: run.volumes()})
     assert run.keys.asked == [("unwrap", CONTEXT)]
 
@@ -197,7 +197,7 @@ def test_host_that_cannot_be_inspected_yet_is_planned_as_unknown_not_new() -> No
         (command,) = run.commands()
     assert command.get_raw_value() == "true"
     # At execution time the volume turns out to be closed.
-    with Run(CLOSED) as run, pytest.raises(OperationError, match=r"deploys/unlock\.py"):
+    with Run(CLOSED) as run, pytest.raises(OperationError, match=r"strongbox run unlock"):
         run.commands()
 
 

@@ -369,7 +369,7 @@ def test_token_without_a_keyslot_is_skipped(host: Host, aws: FakeAws) -> None:
 def test_unlock_fails_for_a_volume_without_a_luks_token(host: Host) -> None:
     asked = host.ask()
     assert asked.key() == b""
-    assert "has no wrapped key in its LUKS2 tokens: use deploys/unlock.py" in asked.ended(1)
+    assert "has no wrapped key in its LUKS2 tokens: use `strongbox run unlock`" in asked.ended(1)
 
 
 def test_unlock_waits_for_the_disk_to_appear(host: Host, aws: FakeAws) -> None:
@@ -420,9 +420,9 @@ def test_program_refuses_to_run_outside_systemd(host: Host) -> None:
 @pytest.mark.parametrize(
     ("changed", "message"),
     [
-        ({"volumes": None}, "is damaged: run deploys/site.py"),
-        ({"volumes": {"strongbox-main": UUID}}, "is damaged: run deploys/site.py"),
-        ({"retry_max_s": "soon"}, "is damaged: run deploys/site.py"),
+        ({"volumes": None}, "is damaged: run `strongbox run site`"),
+        ({"volumes": {"strongbox-main": UUID}}, "is damaged: run `strongbox run site`"),
+        ({"retry_max_s": "soon"}, "is damaged: run `strongbox run site`"),
     ],
 )
 def test_damaged_unlock_config_is_refused_and_no_key_is_delivered(
@@ -445,7 +445,7 @@ def test_a_missing_configuration_is_refused(host: Host) -> None:
     host.config.unlink()
     asked = host.ask()
     assert asked.key() == b""
-    assert "No such file or directory: run deploys/site.py" in asked.ended(1)
+    assert "No such file or directory: run `strongbox run site`" in asked.ended(1)
 
 
 def test_program_exits_when_the_client_disconnects(host: Host, aws: FakeAws) -> None:
@@ -526,7 +526,7 @@ def test_insecure_or_damaged_custody_settings_are_reported(host: Host, aws: Fake
             {"kms_keys": [KEY], "kms_endpoint": "http://kms.example.test"},
             "would be sent unencrypted",
         ),
-        ({}, "is damaged: run deploys/site.py"),
+        ({}, "is damaged: run `strongbox run site`"),
     ):
         host.configure(custody=custody | {"settings": settings})
         asked = host.ask()

@@ -14,14 +14,19 @@ from click.testing import CliRunner
 
 from lab.state import PROJECT
 from strongbox.cli import main
-from strongbox.operator_io.suggested_commands import CommandForm
+from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands, use_command_form
 from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateStatus
 from strongbox.workflows.status import findings as status_findings
 from strongbox.workflows.status.findings import FindingId, list_findings
 from tests.support.scenarios import status_faults as table
 from tests.support.scenarios.status_faults import FAULTS, HEALTHY, observe
 
-_FORM = CommandForm("inventories/lab.py", is_strongbox=True, keeps_data=True)  # as with --json
+_FORM = CommandForm("inventories/lab.py", is_strongbox=True)
+
+
+def rewrite(text):
+    with use_command_form(_FORM):
+        return rewrite_commands(text)
 
 
 @pytest.fixture(autouse=True)
@@ -35,7 +40,7 @@ def folder(tmp_path, monkeypatch):
 
 def _print(observed):
     return [
-        asdict(replace(it, problem=_FORM.rewrite(it.problem), fix=_FORM.rewrite(it.fix)))
+        asdict(replace(it, problem=rewrite(it.problem), fix=rewrite(it.fix)))
         for it in list_findings(observed)
     ]
 
@@ -147,7 +152,7 @@ def test_host_that_missed_a_revocation_needs_unlock_in_every_state(state):
 
 def test_site_is_not_advised_while_it_would_be_refused():
     pending = {"pending_change": "kafka runs with other settings", "key_problems": ["back up"]}
-    locked = {"locked_volumes": ["main"], "size_problems": ["run deploys/site.py"]}
+    locked = {"locked_volumes": ["main"], "size_problems": ["run `strongbox run site`"]}
     observed = observe({"kafka1": pending, "kafka2": locked}, missed_renewal=["kafka1"])
     assert "site" not in str(_print(observed))
     down = observe({"kafka1": pending, "kafka2": {"unreachable": "timed out", "service": ""}})

@@ -101,7 +101,7 @@ def test_accepting_one_cve_accepts_no_other():
     [
         (CVE, {"until": "2027-03-31"}, []),
         (CVE, {}, ["set 'until' to the last day"]),
-        ("CVE-2025-1", {"until": "2027-03-31"}, ["use one ID as deploys/verify.py prints it"]),
+        ("CVE-2025-1", {"until": "2027-03-31"}, ["use one ID as `strongbox run verify` prints it"]),
     ],
 )
 def test_only_a_known_cve_with_an_end_date_can_be_accepted(name, until, problems):
