@@ -3,7 +3,9 @@ SHELL := /bin/bash
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
-PIP := $(BIN)/pip install --quiet --disable-pip-version-check
+PIP = $(WITH_PROGRESS) $(BIN)/pip install --quiet --disable-pip-version-check
+# Runs a command, with a progress line on a terminal while it is silent.
+WITH_PROGRESS := python3 -m lab.progress
 export STRONGBOX_LAB ?= lab
 # The argument of lab.fetch, which the environment must not set.
 FOR :=
@@ -55,7 +57,7 @@ help:
 	@echo 'make test-libraries runs their tests'
 	@echo 'make lock      pins what pyproject.toml asks for, with hashes; UPGRADE=1 takes newer versions'
 
-UV := $(BIN)/uv pip install --quiet --system-certs --compile-bytecode --python $(VENV)
+UV = $(WITH_PROGRESS) $(BIN)/uv pip install --quiet --system-certs --compile-bytecode --python $(VENV)
 # `strongbox messages keys` reads topics with the library.
 OURS := -e . -e ./libraries/python
 define install_uv
@@ -73,27 +75,27 @@ python:
 # uv takes seconds where pip takes a minute. pip is the fallback, as for a proxy that only pip knows.
 $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | python
 	@echo '--> installing Python packages into $(VENV)'
-	@test -x $(BIN)/python || python3 -m venv $(VENV)
+	@test -x $(BIN)/python || $(WITH_PROGRESS) python3 -m venv $(VENV)
 	@$(install_uv)
 	@index=$$($(BIN)/pip config list | sed -n "s/^[^=]*[.]index-url='\(.*\)'$$/\1/p" | head -n 1); \
 	  export UV_DEFAULT_INDEX="$$index"; \
 	  { $(UV) --require-hashes -r requirements.lock && $(UV) --no-deps $(OURS); } || \
 	  { echo '--> the same with pip, which takes a minute'; \
 	    $(PIP) --require-hashes -r requirements.lock && $(PIP) --no-deps $(OURS); }
-	@$(BIN)/python -m compileall -q -x /workflows/new/ strongbox  # pyinfra writes no bytecode
+	@$(WITH_PROGRESS) $(BIN)/python -m compileall -q -x /workflows/new/ strongbox  # pyinfra writes no bytecode
 	@touch $@
 
 tools: $(STAMP)
 
 packages: python
-	@python3 lab/prerequisites.py
+	@$(WITH_PROGRESS) python3 lab/prerequisites.py
 
 fetched: python
-	@python3 -m lab.fetch $(FOR)
+	@$(WITH_PROGRESS) python3 -m lab.fetch $(FOR)
 
 # In parallel: one mostly waits for the network, the other needs CPU time.
 for-lab:
-	@$(MAKE) --no-print-directory -j2 $(STAMP) fetched
+	@$(WITH_PROGRESS) $(MAKE) --no-print-directory -j2 $(STAMP) fetched
 
 prerequisites for-tests:
 	@$(MAKE) --no-print-directory for-lab FOR=tests
@@ -127,7 +129,7 @@ ON_ALL_CORES := $(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder 
 check: check-unit check-fake
 
 check-packages: python
-	@python3 lab/prerequisites.py check
+	@$(WITH_PROGRESS) python3 lab/prerequisites.py check
 
 # tests/unit/docs builds the manual as `make docs` does.
 check-unit: $(STAMP) check-packages
@@ -215,7 +217,7 @@ lock:
 	  -o strongbox/workflows/new/templates/requirements.lock
 
 vagrant-prerequisites: $(STAMP)
-	@python3 lab/prerequisites.py vagrant
+	@$(WITH_PROGRESS) python3 lab/prerequisites.py vagrant
 
 vagrant-box: vagrant-prerequisites
 	@$(BIN)/python -m lab.vagrant box

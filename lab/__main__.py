@@ -39,6 +39,7 @@ from lab.summary import summarize
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.custody import age_identity
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.progress import SWITCH, is_progress_shown, pause_progress, start_progress
 from strongbox.pki import issued_client_certs, keystores
 
 _BEGAN = time.monotonic()
@@ -59,6 +60,7 @@ def within(lab: Lab, command: Sequence[str]) -> list[str]:
 
 class Group(click.Group):
     def invoke(self, context: click.Context) -> object:
+        start_progress()
         try:
             return super().invoke(context)
         except LabError as error:
@@ -387,12 +389,12 @@ def _demonstrate(lab: Lab, messages: int) -> list[str]:
     _remove_acls(lab, "encrypted-demo")
     say("applying the declared ACLs (deploys/access.py)")
     # If an ACL was added by hand, this stops and says why, and the checks report it.
-    subprocess.run([*_PYINFRA, "deploys/access.py"], cwd=PROJECT, env=environment(), check=False)
+    _run_visibly(*_PYINFRA, "deploys/access.py")
     if not lab.key_policy.exists():
         write_key_policy(lab)
     say("running all checks (deploys/verify.py)")
     earlier = lab.list_reports()
-    subprocess.run([*_PYINFRA, "deploys/verify.py"], cwd=PROJECT, env=environment(), check=False)
+    _run_visibly(*_PYINFRA, "deploys/verify.py")
     if (reports := lab.list_reports()) == earlier:
         raise LabError("deploys/verify.py wrote no report, see above")
     say("the report is written")
@@ -444,15 +446,25 @@ def _is_closed(lab: Lab, host: Host) -> bool:
     return output.stdout.strip() == "closed"
 
 
+def _run_visibly(*command: str) -> subprocess.CompletedProcess[str]:
+    """Run a deploy. On a terminal, its own progress line takes the place of the lab's."""
+    variables = environment() | ({SWITCH: "on"} if is_progress_shown() else {})
+    with pause_progress():
+        return subprocess.run(command, cwd=PROJECT, env=variables, text=True, check=False)
+
+
 def _step(what: str, *command: str, quiet: bool = False) -> str:
     """Run one step of `run`, and raise `LabError` if it fails.
 
     :param quiet: return the output, and print it only after a failure.
     """
     say(what)
-    result = subprocess.run(
-        command, cwd=PROJECT, env=environment(), capture_output=quiet, text=True, check=False
-    )
+    if quiet:
+        result = subprocess.run(
+            command, cwd=PROJECT, env=environment(), capture_output=True, text=True, check=False
+        )
+    else:
+        result = _run_visibly(*command)
     if result.returncode != 0:
         if quiet:
             click.echo(result.stdout + result.stderr, err=True, nl=False)

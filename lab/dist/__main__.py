@@ -17,6 +17,7 @@ from pathlib import Path
 from lab.dist.maven import fetch
 from lab.dist.pack import DistError, check, digest, pack, read_checksums, write_checksums
 from lab.state import PROJECT, lock_folder
+from strongbox.operator_io.progress import start_progress
 
 OUTPUT = PROJECT / ".lab" / "dist"
 
@@ -158,6 +159,7 @@ def main() -> None:
                         "downloaded jars as trusted and record their digests in "
                         "checksums.sha512")  # fmt: skip
     arguments = parser.parse_args()
+    start_progress()
     try:
         build(arguments.output, arguments.pin, release=releases[arguments.release])
     except DistError as error:

@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from lab.progress import relay_output
 from lab.state import PROJECT, LabError, console_lines
 
 # Console lines after which waiting is pointless. Vagrant would retry for ten minutes.
@@ -34,7 +35,10 @@ def run(command: Sequence[str], environment: Mapping[str, str], name: str, conso
     earlier = set(console_lines(console))
     with (
         tempfile.TemporaryFile("w+", errors="replace") as stderr,
-        subprocess.Popen(command, cwd=PROJECT, env=environment, stderr=stderr) as process,
+        relay_output() as output,
+        subprocess.Popen(
+            command, cwd=PROJECT, env=environment, stdout=output.get("stdout"), stderr=stderr
+        ) as process,
     ):
         try:
             fatal = _wait(process, console, earlier)

@@ -16,6 +16,7 @@ from rich.console import Console
 from rich.table import Table
 
 from lab.consoles import format_fingerprint_option
+from lab.progress import relay_output
 from lab.state import PROJECT, LabError
 from lab.vagrant import machines, plan
 from lab.vagrant.machines import RecordedMachine
@@ -65,10 +66,10 @@ class Proof:
         :raises LabError: at the first step that fails.
         """
         self.vagrant.check_internet()
-        with self._step("Kafka's archive"):
+        with self._step("Kafka's archive"), relay_output() as output:
             # Outside the machines' network, which has no route out.
             archive = [sys.executable, "-m", "lab.dist"]
-            if subprocess.run(archive, cwd=PROJECT, check=False).returncode != 0:
+            if subprocess.run(archive, cwd=PROJECT, check=False, **output).returncode != 0:
                 raise LabError("lab.dist failed, see above")
         with self._step("machines"):
             self.vagrant.up()
@@ -113,14 +114,15 @@ class Proof:
                 self.open_checks = not_passed(self._as_json(VERIFY, "--data", reports).stdout)
 
     def _as_json(self, deploy: str, *options: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [
-                *self.vagrant.arguments(), sys.executable, "-m", "pyinfra", "-y", "--json",
-                *options, INVENTORY, deploy,
-            ],
-            cwd=PROJECT, env=self.vagrant.environment(), stdout=subprocess.PIPE, text=True,
-            check=False,
-        )  # fmt: skip
+        with relay_output() as output:
+            return subprocess.run(
+                [
+                    *self.vagrant.arguments(), sys.executable, "-m", "pyinfra", "-y", "--json",
+                    *options, INVENTORY, deploy,
+                ],
+                cwd=PROJECT, env=self.vagrant.environment(), stdout=subprocess.PIPE, text=True,
+                stderr=output.get("stderr"), check=False,
+            )  # fmt: skip
 
     def _unchanged(self) -> None:
         result = self._as_json(SITE)

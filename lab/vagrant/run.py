@@ -10,6 +10,7 @@ from pathlib import Path
 
 from lab import network
 from lab.host_logs import LogSource, save_host_logs
+from lab.progress import relay_output
 from lab.state import PROJECT, LabError, environment
 from lab.vagrant import boot, box, declare, machines, plan, probe
 from lab.vagrant.libvirt import Libvirt
@@ -46,9 +47,11 @@ class Vagrant:
         :param names: make the machines' names resolve.
         :raises LabError: if it fails.
         """
-        result = subprocess.run(
-            [*self.arguments(names), *command], cwd=PROJECT, env=self.environment(), check=False
-        )
+        words = [*self.arguments(names), *command]
+        with relay_output() as output:
+            result = subprocess.run(
+                words, cwd=PROJECT, env=self.environment(), check=False, **output
+            )
         if result.returncode != 0:
             raise LabError(f"{' '.join(command[:3])}: exit code {result.returncode}, see above")
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from strongbox.operator_io.interrupts import unwind_on_interrupt
+from strongbox.operator_io.progress import start_progress
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import format_error_lines
 
@@ -153,6 +154,10 @@ class SectionedGroup(CliGroup):
         self.listed = [item for section in sections.values() for item in section]
         imported = _ImportedOnUse({item.name: item.target for item in self.listed})
         self.commands = ChainMap({}, imported)  # type: ignore[arg-type]
+
+    def invoke(self, ctx: click.Context) -> Any:
+        start_progress()
+        return super().invoke(ctx)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

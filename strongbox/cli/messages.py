@@ -18,6 +18,7 @@ from strongbox.cli.common import inventory_option, load_cluster_for_cli
 from strongbox.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.progress import stop_progress
 from strongbox.operator_io.suggested_commands import (
     format_inventory_option,
     rewrite_commands,
@@ -322,6 +323,7 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
     argv = [sys.executable, "-m", f"strongbox.workflows.{module}"]
     python_path = os.pathsep.join(filter(None, [str(_LIBRARIES), os.getenv("PYTHONPATH")]))
     environment = os.environ | {"PYTHONPATH": python_path}
+    stop_progress()  # the module shows its own
     sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True, env=environment).returncode)
 
 

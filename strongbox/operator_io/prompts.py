@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 import click
 
 from strongbox.operator_io.interrupts import _report_interrupt_as
+from strongbox.operator_io.progress import pause_progress
 
 NOTHING_CHANGED = "nothing was changed"
 
@@ -23,7 +24,7 @@ def prompting(consequence: str = NOTHING_CHANGED) -> Iterator[None]:
     if sys.stdin.isatty():
         with suppress(OSError, termios.error):  # the terminal is gone, so reading fails too
             termios.tcflush(sys.stdin.fileno(), termios.TCIFLUSH)
-    with _report_interrupt_as(consequence):
+    with pause_progress(), _report_interrupt_as(consequence):
         yield
 
 

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from strongbox.operator_io.child_process import run_until_exit
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.progress import waiting_for
 from strongbox.operator_io.shell_syntax import (
     find_shell_syntax,
     find_shell_syntax_in_words,
@@ -183,7 +184,8 @@ def run_secret_command(command: tuple[str, ...], what: str) -> bytes:
     try:
         # The command inherits the terminal for prompts; only its output is captured.
         stdin = None if sys.__stdin__ else subprocess.DEVNULL
-        result = run_until_exit(command, stdin=stdin, stderr=None, timeout=_COMMAND_TIMEOUT)
+        with waiting_for(f"the {what} command"):
+            result = run_until_exit(command, stdin=stdin, stderr=None, timeout=_COMMAND_TIMEOUT)
     except subprocess.TimeoutExpired:
         raise SecretError(
             f"{what} command {program!r} took longer than {_COMMAND_TIMEOUT} s: run it by hand, "

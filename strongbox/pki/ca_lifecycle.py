@@ -22,6 +22,7 @@ from pyinfra import logger
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
+from strongbox.operator_io.progress import waiting_for
 from strongbox.pki import private_keys, trust_anchor
 from strongbox.pki.ca_directory import CaDirectory
 from strongbox.pki.ca_passphrase import Passphrase, require_strong_passphrase
@@ -384,7 +385,8 @@ def _create_encrypted_ca_key_file(
         )
     key = private_keys.generate_private_key(key_type)
     labelled = f"{label}\n".encode() + private_keys.private_key_to_pem(key)
-    encrypted = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)
+    with waiting_for("a CA key to be encrypted"):
+        encrypted = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)
     atomic_write.create_atomically(path, encrypted, 0o600)
     return key
 

@@ -36,6 +36,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.progress import waiting_for
 from strongbox.operator_io.text import decode_text, strip_invisible
 from strongbox.pki import keystores, private_keys
 from strongbox.pki.ca_passphrase import (
@@ -642,7 +643,8 @@ def _decrypt_with_retries(data: bytes, words: str) -> bytes:
     """
     for attempts_left in reversed(range(_ATTEMPTS)):
         try:
-            return bytes(pyrage.passphrase.decrypt(data, words))
+            with waiting_for("a CA key to be decrypted"):
+                return bytes(pyrage.passphrase.decrypt(data, words))
         except pyrage.DecryptError as error:
             if _TOO_SLOW not in str(error) or not attempts_left:
                 raise

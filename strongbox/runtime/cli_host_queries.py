@@ -29,6 +29,7 @@ from strongbox.engine.run_session import tune_ssh_connection
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost, with_takeover_phase
 from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inventory
+from strongbox.operator_io.progress import waiting_for
 from strongbox.roles.adoption.plan import PROPERTIES, broker_adoption_phase
 from strongbox.runtime import run_output_lines
 from strongbox.runtime.preflight import find_lax_host_key_checking
@@ -63,10 +64,11 @@ class HostConnections:
         """
         host = self.state.inventory.get_host(name)
         try:
-            if not host.connected:
-                host.connect(show_errors=False, raise_exceptions=True)
-                tune_ssh_connection(host)
-            return question(host)
+            with waiting_for(f"{name} to answer"):
+                if not host.connected:
+                    host.connect(show_errors=False, raise_exceptions=True)
+                    tune_ssh_connection(host)
+                return question(host)
         except HostCallError as error:
             raise HostCallError(error.reason, error.kind) from None
         except HostIdentityError as error:

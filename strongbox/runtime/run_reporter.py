@@ -34,24 +34,30 @@ from strongbox.engine import approval, pyinfra_patches
 from strongbox.engine.operations import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
 from strongbox.operator_io.change import Change
+from strongbox.operator_io.progress import (
+    is_progress_enabled,
+    is_progress_shown,
+    show_progress,
+    start_progress,
+)
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime import (
     approval_token,
     confirmation_prompt,
     deploys_on_command_line,
+    plan_comparison,
     run_diff,
     run_output_lines,
     wait_reporter,
 )
+from strongbox.runtime.plan_comparison import HostStep
 from strongbox.runtime.terminal import (
     discard_unwritable_stderr,
     erase_previous_line,
     get_terminal_width,
-    is_progress_enabled,
     print_message,
     print_wrapped_step,
-    show_progress,
 )
 
 # Each of these options selects pyinfra's own output.
@@ -75,6 +81,7 @@ def install_run_output() -> RunReporter | None:
     options = context.params if context else {}
     if not deploys_on_command_line.is_deploy_invocation(options.get("operations") or ()):
         return None
+    start_progress()
     confirmation_prompt._replace_pyinfra_prompts()
     if not pyinfra_patches.can_replace_console_output():
         return None
@@ -115,7 +122,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__()
         self.options = options
-        self.began = self.step_began = time.monotonic()
+        self.began = time.monotonic()
         self.running = ""
         self.position = self.changes = 0
         self.counts = ChangeCounts()
@@ -134,10 +141,22 @@ class RunReporter(BaseStateCallback, logging.Handler):
         # `passed`, and are repeated at the end.
         self.warnings: list[str] = []
         self.passed: list[str] = []
-        # The warnings of a hidden plan are not printed again by its execution.
+        # The warnings of a plan are not printed again by its execution.
         self.printed_warnings: set[str] = set()
         self.planned_warnings: set[str] = set()
         self.waits = wait_reporter.WaitTracker()
+        # What the steps announce: first in the plan, then in its execution.
+        self.steps = plan_comparison.make_host_steps()
+        # The plan that the operator has approved, if one with changes was shown.
+        self.plan: plan_comparison.HostSteps | None = None
+        self.planned_messages: set[str] = set()
+        self.planned_steps: set[str] = set()
+        self.done_steps: list[str] = []
+        self.differing_steps = 0
+        # The hosts on which the running step has succeeded.
+        self.finished: set[str] = set()
+        # The hosts without which the operator has let the run continue.
+        self.failed_earlier: set[str] = set()
 
     def start_reporting(self) -> None:
         """Start tracking what hosts are waiting for, and print the run's heading. Call it once all
@@ -176,10 +195,19 @@ class RunReporter(BaseStateCallback, logging.Handler):
             self._store_step_line(record, operation, name, text)
         elif operation and self._may_hide_plan() and not state.is_executing:
             self.withheld.append(line)  # the execution logs it again
+        elif operation and not name and not _is_inside_pyinfra_callback():
+            self._print_unless_planned(line)
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
         elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
             print_message(line)
+
+    def _print_unless_planned(self, line: str) -> None:
+        if not state.is_executing:
+            self.planned_messages.add(line)
+        elif line in self.planned_messages:
+            return
+        print_message(line)
 
     def _store_host_error(
         self, record: logging.LogRecord, operation: str, name: str, text: str
@@ -205,6 +233,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
         elif message not in self.planned_warnings:
             print_message(message, "yellow")
             self.printed_warnings.add(message)
+        elif self.plan is not None:  # the operator has approved the plan with this warning
+            return
         if state.is_executing:
             self.warnings.append(message)
 
@@ -217,6 +247,9 @@ class RunReporter(BaseStateCallback, logging.Handler):
         store[operation].setdefault(name, []).append(text)
         change: Change | None = getattr(record, "change", None)
         self.announced.add((name, change.text if change else text))
+        self.steps[operation][name].lines.append(text)
+        if change and text != change.former:
+            self.steps[operation][name].change_lines.append(text)
         if change and change.is_destructive:
             self.destructive_lines.add(text)
 
@@ -255,6 +288,10 @@ class RunReporter(BaseStateCallback, logging.Handler):
             approval_token.print_token_or_require_approval()
         if not (dry or as_json or yes):
             self._ask_for_confirmation(self._has_changes())
+        if self.changes:
+            self.plan = self.steps
+        self.steps = plan_comparison.make_host_steps()
+        self.planned_warnings = self.printed_warnings.copy()
         self.began, self.changes, self.counts = time.monotonic(), 0, ChangeCounts()
         self.reasons.clear()
         return can_diff and as_json
@@ -267,11 +304,12 @@ class RunReporter(BaseStateCallback, logging.Handler):
         state.strongbox_is_plan_hidden = True  # type: ignore[attr-defined]
         self.details.clear()
         self.announced.clear()
-        self.planned_warnings = self.printed_warnings.copy()
 
     def _print_plan(self) -> None:
         for operation in prints.build_plan_json(state):
             hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
+            if self._count_step(operation["op_hash"], hosts):
+                self.planned_steps.add(operation["op_hash"])
             self._print_step(operation["op_hash"], hosts)
         if not self.options["json_output"] and (self.options["dry"] or self._has_changes()):
             self._print_summary("would change")
@@ -288,6 +326,47 @@ class RunReporter(BaseStateCallback, logging.Handler):
             print_message(refusal)
             sys.exit(1)
 
+    def _count_step(self, operation: str, changed: Sequence[str]) -> bool:
+        """Add a step's changes to the run's totals. Return whether it has any."""
+        name = prints.pretty_op_name(state.op_meta[operation])
+        if not (changed and run_output_lines.is_non_barrier_step(name)):
+            return False
+        self.changes += 1
+        for host in changed:
+            counts = get_change_counts(operation, host)
+            counts = replace(counts, changes=counts.changes or 1)
+            self.counts.add(counts)
+            self.steps[operation][host].changes = counts.changes
+        return True
+
+    def _print_differences(self, operation: str, planned: Mapping[str, HostStep]) -> None:
+        """Print only what a finished step has done or said that its plan did not."""
+        differences = plan_comparison.describe_differences(
+            planned, self.steps[operation], self.finished
+        )
+        reasons = plan_comparison.drop_planned_lines(self.reasons[operation], planned)
+        details = plan_comparison.drop_planned_lines(self.details[operation], planned)
+        changes = {host: step.change_lines for host, step in self.steps[operation].items()}
+        if differences or plan_comparison.drop_planned_lines(changes, planned):
+            self.differing_steps += 1
+        for host, lines in differences.items():
+            reasons[host] = [*lines, *reasons.get(host, ())]
+        self.reasons[operation], self.details[operation] = reasons, details
+        self._print_step(operation, [])
+        hosts = {host for host, step in planned.items() if step.changes}
+        hosts -= self.failed_earlier
+        if hosts and hosts <= self.finished:
+            self.done_steps.append(prints.pretty_op_name(state.op_meta[operation]))
+
+    def print_outcome(self) -> None:
+        """Say how much of an approved plan was carried out."""
+        if self.plan is not None and state.is_executing:
+            print_message(
+                plan_comparison.format_outcome(
+                    self.done_steps, len(self.planned_steps), self.differing_steps
+                )
+            )
+
     def _print_step(self, operation: str, changed: Sequence[str]) -> None:
         """Print a step with its hosts, reasons and details, if it changes something or has logged
         messages.
@@ -297,10 +376,6 @@ class RunReporter(BaseStateCallback, logging.Handler):
         reasons = self.reasons[operation]
         if not run_output_lines.is_non_barrier_step(name) or not (changed or details or reasons):
             return
-        self.changes += bool(changed)
-        for host in changed:
-            counts = get_change_counts(operation, host)
-            self.counts.add(replace(counts, changes=counts.changes or 1))
         self.passed += self.warnings
         self.warnings.clear()
         everyone, width = self._list_host_names(), get_terminal_width()
@@ -356,7 +431,9 @@ class RunReporter(BaseStateCallback, logging.Handler):
         )
 
     def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]
-        self.running, self.step_began = operation, time.monotonic()
+        self.running = operation
+        self.finished.clear()
+        self.failed_earlier = {host.name for host in state.failed_hosts}
         self.position += run_output_lines.is_non_barrier_step(
             prints.pretty_op_name(state.op_meta[operation])
         )
@@ -365,8 +442,15 @@ class RunReporter(BaseStateCallback, logging.Handler):
         """Print the finished step and its failures. Also called for a step that aborted the run."""
         self.running = ""
         changed = [host.name for host in hosts_changed_by_operation(state, operation)]
-        self._print_step(operation, changed)
+        self._count_step(operation, changed)
+        if self.plan is None:
+            self._print_step(operation, changed)
+        else:
+            self._print_differences(operation, self.plan[operation])
         self.print_failures()
+
+    def operation_host_success(self, _state: Any, host: Any, *_: Any) -> None:  # type: ignore[override]
+        self.finished.add(host.name)
 
     def host_connect_error(self, _state: Any, host: Any, error: Any) -> None:  # type: ignore[override]
         self.unreachable.add(host.name)
@@ -380,6 +464,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def print_final_summary(self, _state: Any) -> None:
         self._repeat_warnings()
+        self.print_outcome()
         self._print_summary("changed", time.monotonic() - self.began)
 
     def _repeat_warnings(self) -> None:
@@ -412,6 +497,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             self.operation_end(state, self.running)
         self.print_failures()
         self._repeat_warnings()
+        self.print_outcome()
         # pyinfra's own message gives a percentage, or a connection error without its host.
         if isinstance(error, ConnectError):
             message = self._format_abort_message(self.unreachable, "cannot be reached")
@@ -433,7 +519,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         spinner.
         """
         while not stop.is_set():
-            if get_terminal_width() and is_progress_enabled():
+            if is_progress_shown():
                 show_progress(self._format_progress_line())
             else:
                 due = wait_reporter.format_waits(
@@ -451,13 +537,12 @@ class RunReporter(BaseStateCallback, logging.Handler):
         )
 
     def _format_progress_line(self) -> str:
-        since = run_output_lines.format_duration(time.monotonic() - self.step_began)
         waiting = "; ".join(wait_reporter.format_waits(self.waits.list_current_waits()))
         if not self.running:
-            return waiting or f"inspecting hosts, {since}"
+            return waiting or "inspecting hosts"
         step = self._format_step_progress()
         name = prints.pretty_op_name(state.op_meta[self.running])
-        return f"{step}: {waiting}" if waiting else f"{step}, {since}: {name}"
+        return f"{step}: {waiting}" if waiting else f"{step}: {name}"
 
 
 def _get_current_operation(host: Any) -> str:

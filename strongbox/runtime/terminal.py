@@ -1,11 +1,10 @@
-"""Writes to standard error with colours, line wrapping and a progress line."""
+"""Writes to standard error with colours and line wrapping."""
 
 from __future__ import annotations
 
 import os
 import sys
 from contextlib import suppress
-from io import TextIOWrapper
 
 import click
 
@@ -64,21 +63,3 @@ def erase_previous_line() -> None:
     """Erase the last printed line, if standard error is a terminal."""
     if get_terminal_width():
         click.echo("\033[1A\r\033[K", err=True, nl=False)
-
-
-def is_progress_enabled() -> bool:
-    return os.environ.get("PYINFRA_PROGRESS") != "off"
-
-
-def show_progress(text: str) -> None:
-    """Show `text` as a progress line on the terminal until anything else is printed.
-
-    The escape sequence that erases the line stays in standard error's buffer until the next output.
-    """
-    width, stream = get_terminal_width(), sys.stderr
-    if width and is_progress_enabled():
-        if isinstance(stream, TextIOWrapper) and stream.write_through:  # with PYTHONUNBUFFERED
-            stream.reconfigure(line_buffering=True, write_through=False)
-        stream.write(f"{escape_controls(text)[: width - 1]}\r")
-        stream.flush()
-        stream.write("\033[K")

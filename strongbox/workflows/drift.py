@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import signal
 import sys
-import time
 import traceback
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -17,15 +15,13 @@ from typing import NoReturn
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
+from strongbox.operator_io.progress import show_progress
 from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.runtime.process_secrets import (
     exit_forked_process,
     remove_passphrase_from_env,
 )
-from strongbox.runtime.run_output_lines import format_duration
-from strongbox.runtime.terminal import show_progress
 
-_TICK_S = 1.0
 # A fork saves importing the same modules again, but macOS's system libraries can crash in one, as
 # when boto3 looks up the proxy.
 _IS_FORK_SAFE = sys.platform != "darwin"
@@ -133,7 +129,6 @@ def _require_drift_or_all_hosts(
 def _dry_run(inventory: str, deploy: str, skip_hosts: str) -> tuple[list[Drift], str]:
     options = ["--dry", "--json", *(["--data", f"skip_hosts={skip_hosts}"] if skip_hosts else [])]
     code, plan, messages = _run_pyinfra([inventory, deploy, *options])
-    sys.stderr.flush()  # erases the progress line before anything goes to standard output
     messages = messages.removeprefix(_PYINFRA_BANNER)
     try:
         if code != 0:
@@ -149,28 +144,17 @@ def _dry_run(inventory: str, deploy: str, skip_hosts: str) -> tuple[list[Drift],
 
 def _run_pyinfra(words: Sequence[str]) -> tuple[int, str, str]:
     """Run pyinfra with these arguments, and return its exit code, standard output and error."""
-    began = time.monotonic()
+    show_progress("comparing hosts with their declaration")
     with TemporaryFile("w+") as stdout_file, TemporaryFile("w+") as stderr_file:
         sys.stdout.flush()
         sys.stderr.flush()
-        read_end, write_end = os.pipe()
-        os.set_inheritable(write_end, True)
         pid = _start_pyinfra(words, {1: stdout_file.fileno(), 2: stderr_file.fileno()})
-        os.close(write_end)
         try:
-            while True:
-                seconds = time.monotonic() - began
-                show_progress(f"comparing hosts with their declaration, {format_duration(seconds)}")
-                # A process that pyinfra leaves behind may keep the pipe open.
-                is_closed = select.select([read_end], [], [], _TICK_S)[0]
-                ended, status = os.waitpid(pid, 0 if is_closed else os.WNOHANG)
-                if ended:
-                    break
+            _, status = os.waitpid(pid, 0)
         except BaseException:  # a signal may have reached only this process
             os.kill(pid, signal.SIGTERM)
             os.waitpid(pid, 0)
             raise
-        os.close(read_end)
         code = os.waitstatus_to_exitcode(status)
         for file in (stdout_file, stderr_file):
             file.seek(0)

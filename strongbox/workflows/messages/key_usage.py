@@ -20,6 +20,7 @@ from strongbox_messages.scan import Needed, Scan
 
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.progress import start_progress
 from strongbox.operator_io.text import count_with_noun, format_error_lines
 from strongbox.roles.messages.settings import EncryptedTopic, MessagesSettings
 from strongbox.roles.messages.streams_framing import unwrap_messages
@@ -173,6 +174,7 @@ def main(work: Callable[..., Iterator[str]]) -> None:
 
     If `work` fails, print the error last and exit with its code.
     """
+    start_progress()
     arguments = json.load(sys.stdin)
     if "declared" in arguments:
         arguments["declared"] = MessagesSettings.model_validate_json(arguments["declared"])

@@ -26,6 +26,7 @@ from strongbox.engine.ssh.config import (
 from strongbox.operator_io.child_process import OutputLimitError, is_hangup_ignored, run_until_exit
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.progress import waiting_for
 from strongbox.operator_io.text import escape_unprintable
 
 _TARGET = re.compile(
@@ -173,7 +174,7 @@ class SshTarget:
         words = [word for option in (*_OPTIONS, *options) for word in ("-o", option)]
         self.resolve()  # reports a missing ssh, or a broken configuration
         try:
-            with self._write_config() as file:
+            with self._write_config() as file, waiting_for(f"{self.name} to answer"):
                 # Under nohup, ssh can end its proxy only in its own session. Otherwise, that proxy
                 # may need the terminal.
                 return run_until_exit(

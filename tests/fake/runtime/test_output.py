@@ -12,6 +12,7 @@ import paramiko
 import pytest
 
 from tests.fake.conftest import PROJECT, forked_run
+from tests.support.execution.terminal import remove_progress
 from tests.support.recorded.output import Lost, _read
 
 # pyinfra prints this before it reads config.py, which installs strongbox's output hooks.
@@ -396,7 +397,7 @@ def test_failure_is_shown_before_the_prompt_to_continue(inventory, pyinfra, writ
     before, question, after = result.stderr.partition("One of more hosts failed, continue?")
     assert "@fake/kafka2 failed: Start\n    E: no space left\n" in before
     assert question
-    assert "After [@fake/kafka1 @fake/kafka3]" in after
+    assert "done: 1 of 2 planned steps, the last being 'After'" in after
 
 
 def test_failed_fact_stops_the_run_without_a_prompt(inventory, pyinfra, write):
@@ -550,7 +551,7 @@ def test_run_whose_output_has_no_reader_can_be_interrupted(inventory, ready, tmp
 
 
 @pytest.mark.parametrize("variables", [{}, {"NO_COLOR": "1"}])
-def test_terminal_shows_a_progress_line_and_respects_no_color(
+def test_terminal_hides_pyinfras_first_line_and_respects_no_color(
     inventory, ready, deploy, tmp_path, variables
 ):
     """Reads a pseudo-terminal with its escape sequences; the `pyinfra` fixture only uses files."""
@@ -567,6 +568,5 @@ def test_terminal_shows_a_progress_line_and_respects_no_color(
     listening.join()
     os.close(ours)
     text = b"".join(heard).decode()
-    assert "Loading config...\r\n\033[1A\r\033[K" in text
-    assert ": Start\r\033[K" in text
+    assert "Loading config...\r\n\033[1A\r\033[K" in remove_progress(text)
     assert ("\033[1m" in text) is not bool(variables["NO_COLOR"])

@@ -11,6 +11,14 @@ from pathlib import Path
 
 from tests.support.execution.speed import HANGS_S, until
 
+#: A drawing of the progress line, with its text as the group.
+PROGRESS = re.compile(r"\[\d+:\d\d\] ([^\033]*)\033\[K\033\[\d+D")
+
+
+def remove_progress(text):
+    """Return what stays on the screen. A line that was not erased in time is kept."""
+    return re.sub(rf"(?:{PROGRESS.pattern})+\033\[K", "", text)
+
 
 def _answer(process, terminal, answer):
     if isinstance(answer, signal.Signals):
@@ -53,6 +61,49 @@ def converse(words, answers, typed_ahead="", start=_start, **options):
         process.send_signal(signal.SIGKILL)
         os.close(ours)
         process.wait()
-    output = shown.decode().replace("\r\n", "\n")
+    output = remove_progress(shown.decode()).replace("\r\n", "\n")
     assert not pending, output
     return code, output
+
+
+class Watched:
+    """A command on a pseudo-terminal, for a test that reacts to what it shows."""
+
+    def __init__(self, words, start=_start, **options):
+        self.terminal, theirs = pty.openpty()
+        self.process = start(words, theirs, **options)
+        os.close(theirs)
+        self.shown = ""
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.send_signal(signal.SIGKILL)
+        os.close(self.terminal)
+        self.process.wait()
+
+    def _read(self):
+        assert select.select([self.terminal], [], [], HANGS_S)[0], f"silent after: {self.shown!r}"
+        with suppress(OSError):  # the command has closed the terminal
+            self.shown += os.read(self.terminal, 1 << 16).decode()
+            return True
+        return False
+
+    def wait_for(self, text):
+        while text not in self.shown:
+            assert self._read(), f"no {text!r} in: {self.shown!r}"
+
+    def wait_for_progress(self, text, times=1):
+        """Return once the progress line has shown the text, with that many different times."""
+        while PROGRESS.findall(self.shown).count(text) < times:
+            assert self._read(), f"no progress line {text!r} in: {self.shown!r}"
+
+    def type(self, line):
+        os.write(self.terminal, f"{line}\n".encode())
+
+    def finish(self):
+        """Return the exit code, and what stays on the screen."""
+        while self._read():
+            pass
+        return self.process.wait(HANGS_S), remove_progress(self.shown).replace("\r\n", "\n")

@@ -45,7 +45,6 @@ def test_daemon_with_a_commands_pipes_is_neither_awaited_nor_killed(
 
 def test_drift_does_not_wait_for_a_daemon_of_its_dry_run(tmp_path, monkeypatch):
     monkeypatch.setattr(drift, "_run_pyinfra_and_exit", lambda it: os.execvp("sh", it))
-    monkeypatch.setattr(drift, "_TICK_S", 0.01)
     with Daemon(tmp_path) as daemon:
         words = ["sh", "-c", f"{daemon.start}; echo plan; exit 3"]
         assert drift._run_pyinfra(words) == (3, "plan\n", "")
