@@ -9,7 +9,6 @@ import getpass
 import re
 import secrets
 import signal
-import sys
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -176,7 +175,6 @@ def _ask_on_terminal(user: str) -> str:
             f"for it: set {_SETTINGS}, or allow it with '{user} ALL=(ALL) NOPASSWD: ALL' in "
             "/etc/sudoers.d"
         ) from None
-    sys.stderr.flush()  # erases the progress line
     # A run's own handler of Ctrl-C exits at once, which would leave the terminal without echo.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     with prompts.prompting():

@@ -18,6 +18,8 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import NoReturn
 
+from strongbox.operator_io.progress import stop_progress
+
 # The text that follows "interrupted". The last entry applies.
 _CONSEQUENCES = ["run the same command again to finish"]
 
@@ -114,6 +116,7 @@ def _restore_echo() -> None:
 
 def _raise_exit(number: int, _frame: object) -> NoReturn:
     _ignore_hangup()
+    stop_progress()
     with suppress(OSError):
         os.write(2, f"\n{_format_message()}".encode())
     sys.exit(128 + number)

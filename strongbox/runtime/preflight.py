@@ -171,6 +171,7 @@ def _plan_and_report(
 def _end_interrupted_run(reporter: RunReporter | None, at_exit: ExitStack) -> None:
     if reporter:
         reporter.print_failures()
+        reporter.print_outcome()
     client.kill_pending_proxies()
     at_exit.close()
 

@@ -178,7 +178,6 @@ def _evaluate_and_report(
         if get_run_options().json:
             print(report.as_json())
         else:
-            sys.stderr.flush()  # erases the progress line
             # Without a terminal, use a width that fits every row.
             console = Console(highlight=False, width=None if sys.stdout.isatty() else 160)
             print_report(report, console, every=state.print_noop_info)

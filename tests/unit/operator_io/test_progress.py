@@ -75,7 +75,7 @@ def test_line_moves_while_a_command_blocks(gate, options):
         assert run.finish() == (0, "done\n")
 
 
-@pytest.mark.parametrize("number", [signal.SIGKILL])
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 def test_line_ends_with_its_command(options, number):
     with Watched(command("time.sleep(600)"), **options) as run:
         run.wait_for_progress("working")
