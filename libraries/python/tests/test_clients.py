@@ -36,12 +36,15 @@ def _context(topic: str = "orders", headers: Any = None) -> SerializationContext
 def test_confluent_kafka_serializer_and_deserializer_round_trip(
     writer: Encryptor, reader: Decryptor
 ) -> None:
-    serialize = writer.serializer(StringSerializer())
+    serialize = EncryptingSerializer(writer, StringSerializer())
     deserialize = ValueDeserializer(reader, StringDeserializer())
     value = serialize("grün", _context())
     assert value and deserialize(value, _context()) == "grün"
     assert serialize(None, _context()) is None and deserialize(None, _context()) is None
-    assert ValueDeserializer(reader)(writer.serializer()(b"x", _context()), _context()) == b"x"
+    assert (
+        ValueDeserializer(reader)(EncryptingSerializer(writer)(b"x", _context()), _context())
+        == b"x"
+    )
     with pytest.raises(DecryptionError, match="topic"):
         deserialize(value[:-1], _context())
     with pytest.raises(StoppedError, match=r"strongbox.writers.invoices is missing"):
@@ -80,7 +83,7 @@ def test_tombstone_bypasses_the_inner_serializer_and_deserializer(
     writer: Encryptor, reader: Decryptor
 ) -> None:
     assert writer.for_topic("orders", lambda message: json.dumps(message).encode())(None) is None
-    serialize = writer.serializer(lambda message, _: json.dumps(message).encode())
+    serialize = EncryptingSerializer(writer, lambda message, _: json.dumps(message).encode())
     assert serialize(None, _context()) is None
     assert ValueDeserializer(reader, lambda value, _: json.loads(value))(None, _context()) is None
 
@@ -112,7 +115,7 @@ def test_asynchronous_serializers_are_awaited_also_for_a_tombstone(
     writer: Encryptor, reader: Decryptor, message: str | None
 ) -> None:
     pairs = [
-        (writer.serializer(_encode), _decode),
+        (AsyncEncryptingSerializer(writer, _encode), _decode),
         (EncryptingSerializer(writer, _encode), _decode),
         (AsyncEncryptingSerializer(writer, StringSerializer()), StringDeserializer()),
     ]
@@ -128,7 +131,7 @@ def test_plain_function_may_return_an_awaitable(writer: Encryptor, reader: Decry
         return lambda *arguments: asyncio.ensure_future(function(*arguments))
 
     async def round_trip() -> Any:
-        value = await writer.serializer(as_task(_encode))("order", _context())
+        value = await EncryptingSerializer(writer, as_task(_encode))("order", _context())
         return await ValueDeserializer(reader, as_task(_decode))(value, _context())
 
     assert asyncio.run(round_trip()) == "order"

@@ -14,7 +14,13 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.error import ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from strongbox_messages import DecryptingConsumer, Decryptor, Encryptor
+from strongbox_messages import (
+    AsyncEncryptingSerializer,
+    DecryptingConsumer,
+    Decryptor,
+    EncryptingSerializer,
+    Encryptor,
+)
 from strongbox_messages._serialization import ValueDeserializer
 
 CANARY = "Erika Example"
@@ -90,7 +96,7 @@ def test_inner_serializer_failure_is_raised_without_plaintext(
     writer: Encryptor, render: Callable[[bytes], Any], kind: type[Exception]
 ) -> None:
     with pytest.raises(kind) as raised:
-        writer.serializer(lambda message, _: render(message))(CANARY.encode(), CONTEXT)
+        EncryptingSerializer(writer, lambda message, _: render(message))(CANARY.encode(), CONTEXT)
     _assert_no_plaintext(raised.value)
     with pytest.raises(kind) as raised:
         writer.for_topic("orders", render)(CANARY.encode())
@@ -100,7 +106,7 @@ def test_inner_serializer_failure_is_raised_without_plaintext(
         return render(message)
 
     with pytest.raises(kind) as raised:
-        asyncio.run(writer.serializer(render_later)(CANARY.encode(), CONTEXT))
+        asyncio.run(AsyncEncryptingSerializer(writer, render_later)(CANARY.encode(), CONTEXT))
     _assert_no_plaintext(raised.value)
 
 

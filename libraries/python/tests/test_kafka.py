@@ -22,6 +22,7 @@ from strongbox_messages import (
     DecryptingDeserializer,
     DecryptionError,
     Decryptor,
+    EncryptingSerializer,
     Encryptor,
     SettingsError,
     StoppedError,
@@ -39,7 +40,7 @@ def test_messages_round_trip_and_the_keys_command_lists_their_keys(
         {
             "test.mock.num.brokers": 1,
             "log_level": 0,
-            "value.serializer": writer.serializer(StringSerializer()),
+            "value.serializer": EncryptingSerializer(writer, StringSerializer()),
         }
     )
     (broker,) = producer.list_topics("orders", 30).brokers.values()

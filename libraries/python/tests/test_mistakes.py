@@ -38,18 +38,27 @@ WRONG_ARGUMENTS: list[tuple[Callable[[Any, Any], Any], str]] = [
     (lambda w, r: w.encrypt(CANARY, "orders"), "value must be bytes.*not str"),
     (lambda w, r: w.encrypt(12, "orders"), "value must be bytes.*not int"),
     (lambda w, r: r.decrypt(CANARY, "orders"), "value must be bytes.*not str"),
-    (lambda w, r: w.serializer()({"name": CANARY}, CONTEXT), "value must be bytes.*not dict"),
-    (lambda w, r: w.serializer(json.dumps), r"takes \(value, context\), which dumps does not"),
+    (
+        lambda w, r: EncryptingSerializer(w)({"name": CANARY}, CONTEXT),
+        "value must be bytes.*not dict",
+    ),
+    (
+        lambda w, r: EncryptingSerializer(w, json.dumps),
+        r"takes \(value, context\), which dumps does not",
+    ),
     (
         lambda w, r: ValueDeserializer(r, json.loads),
         r"takes \(value, context\), which loads does not",
     ),
-    (lambda w, r: w.serializer(StringSerializer), r"pass an instance, as in StringSerializer\(\)"),
-    (lambda w, r: w.serializer("json"), "inner must be a callable.*not str"),
+    (
+        lambda w, r: EncryptingSerializer(w, StringSerializer),
+        r"pass an instance, as in StringSerializer\(\)",
+    ),
+    (lambda w, r: EncryptingSerializer(w, "json"), "inner must be a callable.*not str"),
     (lambda w, r: w.for_topic("orders", lambda value, context: b""), r"takes \(value\)"),
     (lambda w, r: w.for_topic("orders", json.dumps)(CANARY), "returned str, not bytes"),
-    (lambda w, r: w.serializer(pickle.dumps)(CANARY, CONTEXT), "check which arguments"),
-    (lambda w, r: w.serializer()(CANARY.encode()), "context must name the topic"),
+    (lambda w, r: EncryptingSerializer(w, pickle.dumps)(CANARY, CONTEXT), "check which arguments"),
+    (lambda w, r: EncryptingSerializer(w)(CANARY.encode()), "context must name the topic"),
     (lambda w, r: ValueDeserializer(r)(b"", "orders"), "context must name the topic"),
     (lambda w, r: EncryptingSerializer(StringSerializer()), "encryptor must be an Encryptor"),
     (lambda w, r: DecryptingDeserializer(w), "decryptor must be a Decryptor, not Encryptor"),
@@ -109,7 +118,7 @@ def test_schema_registrys_http_status_is_not_withheld(writer: Encryptor) -> None
         raise RegistryError(message)
 
     with pytest.raises(RegistryError, match=r"RegistryError \(HTTP 401\)"):
-        writer.serializer(serialize)(CANARY, CONTEXT)
+        EncryptingSerializer(writer, serialize)(CANARY, CONTEXT)
 
 
 def test_refusal_names_the_position_and_the_setting_of_its_topic(reader: Decryptor) -> None:

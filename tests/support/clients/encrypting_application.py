@@ -17,6 +17,7 @@ from confluent_kafka.serialization import StringDeserializer, StringSerializer
 from strongbox_messages import (
     DecryptingConsumer,
     Decryptor,
+    EncryptingSerializer,
     Encryptor,
     load_properties,
     signing_key,
@@ -30,7 +31,7 @@ def produce(bundle: Path, topic: str, message: str) -> None:
     writer = Encryptor(load_properties(bundle / "messages.properties"))
     client = read_properties(bundle / "librdkafka.properties")
     producer = SerializingProducer(
-        client | {"value.serializer": writer.serializer(StringSerializer())}
+        client | {"value.serializer": EncryptingSerializer(writer, StringSerializer())}
     )
     producer.produce(topic, key=message.split()[0], value=message)
     assert producer.flush() == 0

@@ -9,14 +9,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from confluent_kafka.aio import AsyncDeserializingConsumer
-from confluent_kafka.error import ConsumeError, KeyDeserializationError, ValueDeserializationError
+from confluent_kafka.error import KeyDeserializationError, ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from strongbox_messages._consumer import to_polled_record
 from strongbox_messages._consumer_config import build_client_config, stores_offsets_itself
-from strongbox_messages._delivery import Decoded, Delivery
+from strongbox_messages._delivery import DECODING_ERRORS, Decoded, Delivery
 from strongbox_messages._serialization import Inner, ValueDeserializer
-from strongbox_messages.errors import StoppedError
 from strongbox_messages.reader import Decryptor
 
 _ENDLESS_POLL_STEP = 1.0  # seconds; `close` has to wait for the poll of a cancelled task
@@ -68,12 +67,9 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
             for record in records:
                 try:
                     decoded.append(await self._decode(record))
-                except (ConsumeError, StoppedError) as error:
-                    if decoded:
-                        break
-                    if isinstance(error, ConsumeError):
-                        self._delivery.mark_failed(record)
-                    raise
+                except DECODING_ERRORS as error:
+                    self._delivery.raise_if_first(error, decoded)
+                    break
             return self._delivery.deliver(decoded)
 
     async def close(self) -> None:

@@ -12,9 +12,8 @@ from confluent_kafka.error import ConsumeError, KeyDeserializationError, ValueDe
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from strongbox_messages._consumer_config import build_client_config, stores_offsets_itself
-from strongbox_messages._delivery import Decoded, Delivery
+from strongbox_messages._delivery import DECODING_ERRORS, Decoded, Delivery
 from strongbox_messages._serialization import Inner, ValueDeserializer, check_synchronous
-from strongbox_messages.errors import StoppedError
 from strongbox_messages.reader import Decryptor
 
 
@@ -78,12 +77,9 @@ class DecryptingConsumer:
             for record in self._delivery.fetch(num_messages, timeout):
                 try:
                     decoded.append(self._decode(record))
-                except (ConsumeError, StoppedError) as error:
-                    if decoded:
-                        break
-                    if isinstance(error, ConsumeError):
-                        self._delivery.mark_failed(record)
-                    raise
+                except DECODING_ERRORS as error:
+                    self._delivery.raise_if_first(error, decoded)
+                    break
             return self._delivery.deliver(decoded)
 
     def close(self) -> None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice
 from threading import Lock
@@ -22,9 +22,14 @@ from time import sleep
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka.error import ConsumeError
+
+from strongbox_messages.errors import StoppedError
 
 #: A record, with the key and value that the application is to see.
 Decoded = tuple[Any, Any, Any]
+#: The errors that end a batch. Their record stays held.
+DECODING_ERRORS = (ConsumeError, StoppedError)
 
 RETRY_DELAY = 1.0  # seconds before a record that failed is fetched again
 # The client's methods after which held records may no longer be the next ones.
@@ -97,9 +102,16 @@ class Delivery:
                 records.append(record)
         return records
 
-    def mark_failed(self, record: Any) -> None:
-        """Note that the application gets an error for this record, and may pass it."""
-        self._failed = record
+    def raise_if_first(self, error: BaseException, decoded: Sequence[Decoded]) -> None:
+        """Raise one of `DECODING_ERRORS`, unless records before it are to be delivered first.
+
+        The application may pass a record for which it gets a `ConsumeError`.
+        """
+        if decoded:
+            return
+        if isinstance(error, ConsumeError):
+            self._failed = error.kafka_message
+        raise error
 
     def forget_delivered(self) -> None:
         """Do not store the offsets of the records that were returned last."""

@@ -7,17 +7,15 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from strongbox_messages import _inner_serde
 from strongbox_messages._arguments import check_inner, check_instance
 from strongbox_messages._consumer_config import check_deserializer_config
 from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.errors import SettingsError, StoppedError
-
-if TYPE_CHECKING:
-    from strongbox_messages.reader import Decryptor
-    from strongbox_messages.writer import Encryptor
+from strongbox_messages.reader import Decryptor
+from strongbox_messages.writer import Encryptor
 
 _MAX_NAMED_HEADERS, _MAX_HEADER_NAME = 10, 64  # in an error; the names come from a broker
 

@@ -23,7 +23,6 @@ from strongbox_messages._arguments import (
     to_bytes,
     to_settings,
 )
-from strongbox_messages._serialization import AsyncEncryptingSerializer, EncryptingSerializer
 from strongbox_messages._topic_encryptor import TopicEncryptor
 from strongbox_messages.custody import build
 from strongbox_messages.errors import SettingsError
@@ -114,14 +113,6 @@ class Encryptor(NotCallable):
                 del value  # error trackers record local variables
 
         return serialize
-
-    def serializer(
-        self, inner: Callable[[Any, Any], Any] | None = None
-    ) -> Callable[[Any, Any], Any]:
-        """Return an `EncryptingSerializer`, or its asynchronous variant if *inner* is one."""
-        if _inner_serde.is_async(inner):
-            return AsyncEncryptingSerializer(self, inner)
-        return EncryptingSerializer(self, inner)
 
     def reset(self) -> None:
         """Begin new sessions. Call it when this process was restored from a snapshot."""
