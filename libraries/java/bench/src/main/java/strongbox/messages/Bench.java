@@ -24,8 +24,8 @@ import java.util.Map;
 import java.util.Random;
 import java.util.concurrent.TimeUnit;
 import javax.crypto.spec.SecretKeySpec;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
+import strongbox.messages.custody.KeyProvider;
 import strongbox.messages.custody.WrappedKey;
 
 /**
@@ -129,8 +129,8 @@ public final class Bench {
                         "strongbox.writers.orders", "bench:" + NewSigningKey.create(file),
                         "strongbox.writer.key.file", file.toString());
         byte[] key = new byte[DataKey.LENGTH];
-        Custodian inMemory =
-                new Custodian() {
+        KeyProvider inMemory =
+                new KeyProvider() {
                     @Override
                     public DataKey newKey(String keyId, String domain, String topic) {
                         return new DataKey(key, "1", new byte[100]);

@@ -14,8 +14,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.kafka.common.config.ConfigException;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.SecretFile;
 
 /** Logs in to Vault with an AppRole, and keeps the token until Vault rejects it. Thread-safe. */
@@ -27,7 +27,8 @@ final class AppRole {
     /** Sends the login request. */
     interface Sender {
         /** With {@code fromRoot}, the path has its namespace in it. */
-        HttpResponse<String> post(String path, boolean fromRoot, String body) throws NotServed;
+        HttpResponse<String> post(String path, boolean fromRoot, String body)
+                throws KeyProviderException;
     }
 
     private final String roleId;
@@ -67,7 +68,8 @@ final class AppRole {
      *
      * @param description names the request in error messages.
      */
-    synchronized String token(String rejected, Sender sender, String description) throws NotServed {
+    synchronized String token(String rejected, Sender sender, String description)
+            throws KeyProviderException {
         if (token.isEmpty() || token.equals(rejected)) {
             token = ""; // in case the login fails
             token = logIn(sender, description);
@@ -75,7 +77,7 @@ final class AppRole {
         return token;
     }
 
-    private String logIn(Sender sender, String description) throws NotServed {
+    private String logIn(Sender sender, String description) throws KeyProviderException {
         String secretId = readSecretId(description);
         String refusal = description + ": Vault refuses the AppRole login: ";
         if (!secretId.equals(refusedSecretId) || System.nanoTime() - refusedAt > RETRY_REFUSED) {
@@ -87,8 +89,8 @@ final class AppRole {
                 return match.group(1);
             }
             if (response.statusCode() != 400) {
-                throw new NotServed(
-                        response.statusCode() == 200 ? Meaning.UNAVAILABLE : Meaning.DENIED,
+                throw new KeyProviderException(
+                        response.statusCode() == 200 ? Kind.UNAVAILABLE : Kind.DENIED,
                         String.format(
                                 "%sthe role is locked out, or %s or %s is wrong",
                                 refusal, VAULT_APPROLE, VAULT_NAMESPACE));
@@ -96,24 +98,24 @@ final class AppRole {
             refusedSecretId = secretId;
             refusedAt = System.nanoTime();
         }
-        throw new NotServed(
-                Meaning.DENIED,
+        throw new KeyProviderException(
+                Kind.DENIED,
                 String.format(
                         "%scheck %s, and put a new secret ID into %s",
                         refusal, VAULT_ROLE_ID, secretIdFile));
     }
 
     /** Reads the file at each login, as the secret ID may have been replaced. */
-    private String readSecretId(String description) throws NotServed {
+    private String readSecretId(String description) throws KeyProviderException {
         String secretId;
         try {
             secretId = new String(SecretFile.read(secretIdFile, "Vault secret ID"), UTF_8).strip();
         } catch (ConfigException e) {
-            throw new NotServed(Meaning.UNAVAILABLE, e.getMessage());
+            throw new KeyProviderException(Kind.UNAVAILABLE, e.getMessage());
         }
         if (!secretId.matches("(?![{\"])\\P{C}+")) {
-            throw new NotServed(
-                    Meaning.UNAVAILABLE,
+            throw new KeyProviderException(
+                    Kind.UNAVAILABLE,
                     description + ": " + secretIdFile + " must hold one line with the secret ID");
         }
         return secretId;

@@ -13,7 +13,7 @@ import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.header.internals.RecordHeaders;
-import strongbox.messages.custody.Custodian;
+import strongbox.messages.custody.KeyProvider;
 
 /**
  * Decrypts the records that a consumer has read, and refuses those that it must not trust.
@@ -41,7 +41,7 @@ public final class Decryptor {
 
     private final Settings settings;
     private final Clock clock;
-    private final Map<String, Custodian> providers;
+    private final Map<String, KeyProvider> providers;
     private final Map<String, TopicDecryptor> topics = new ConcurrentHashMap<>();
 
     /**
@@ -60,7 +60,7 @@ public final class Decryptor {
         this(settings, KeyProviders.create(settings, acceptedKeys(settings), true), new Clock());
     }
 
-    Decryptor(Settings settings, Map<String, Custodian> providers, Clock clock) {
+    Decryptor(Settings settings, Map<String, KeyProvider> providers, Clock clock) {
         this.settings = settings;
         this.providers = providers;
         this.clock = clock;

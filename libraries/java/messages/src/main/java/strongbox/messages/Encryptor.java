@@ -12,7 +12,7 @@ import java.util.stream.Collectors;
 import org.apache.kafka.common.config.ConfigException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import strongbox.messages.custody.Custodian;
+import strongbox.messages.custody.KeyProvider;
 
 /**
  * Encrypts messages with the keys of their topics, for a producer to send. Thread-safe.
@@ -39,7 +39,7 @@ public final class Encryptor {
     private final String name;
     private final PrivateKey signer;
     private final JoinHash joinHash;
-    private final Map<String, Custodian> providers;
+    private final Map<String, KeyProvider> providers;
     private final Map<String, TopicEncryptor> topics = new ConcurrentHashMap<>();
 
     /**
@@ -65,7 +65,7 @@ public final class Encryptor {
         this(settings, KeyProviders.create(settings, keysForWriting(settings), false), new Clock());
     }
 
-    Encryptor(Settings settings, Map<String, Custodian> providers, Clock clock) {
+    Encryptor(Settings settings, Map<String, KeyProvider> providers, Clock clock) {
         this.settings = settings;
         this.providers = providers;
         this.clock = clock;

@@ -5,7 +5,7 @@ import java.util.Map;
 import java.util.ServiceConfigurationError;
 import java.util.ServiceLoader;
 import org.apache.kafka.common.config.ConfigException;
-import strongbox.messages.custody.Custodian;
+import strongbox.messages.custody.KeyProvider;
 
 /** Loads the key providers that the settings need. */
 final class KeyProviders {
@@ -16,22 +16,22 @@ final class KeyProviders {
      *
      * @throws ConfigException when a provider's library or one of its settings is missing.
      */
-    static Map<String, Custodian> create(
+    static Map<String, KeyProvider> create(
             Settings settings, Iterable<KeyName> keys, boolean reading) {
-        Map<String, Custodian> byScheme = new HashMap<>();
+        Map<String, KeyProvider> byScheme = new HashMap<>();
         for (KeyName key : keys) {
             byScheme.computeIfAbsent(key.scheme, scheme -> create(settings, scheme, reading));
         }
         return byScheme;
     }
 
-    private static Custodian create(Settings settings, String scheme, boolean reading) {
-        ClassLoader loader = Custodian.class.getClassLoader();
+    private static KeyProvider create(Settings settings, String scheme, boolean reading) {
+        ClassLoader loader = KeyProvider.class.getClassLoader();
         try {
-            for (Custodian.Provider factory :
-                    ServiceLoader.load(Custodian.Provider.class, loader)) {
+            for (KeyProvider.Factory factory :
+                    ServiceLoader.load(KeyProvider.Factory.class, loader)) {
                 if (factory.scheme().equals(scheme)) {
-                    return new OutageReportingProvider(factory.custodian(settings.all, reading));
+                    return new OutageReportingProvider(factory.create(settings.all, reading));
                 }
             }
         } catch (LinkageError | ServiceConfigurationError e) {

@@ -1,8 +1,8 @@
 package strongbox.messages;
 
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
 import strongbox.messages.custody.WrappedKey;
 
 /**
@@ -10,15 +10,15 @@ import strongbox.messages.custody.WrappedKey;
  *
  * <p>If they propagated, they would look like a bad record, which error handlers skip.
  */
-final class OutageReportingProvider implements Custodian {
-    private final Custodian provider;
+final class OutageReportingProvider implements KeyProvider {
+    private final KeyProvider provider;
 
-    OutageReportingProvider(Custodian provider) {
+    OutageReportingProvider(KeyProvider provider) {
         this.provider = provider;
     }
 
     @Override
-    public DataKey newKey(String keyId, String domain, String topic) throws NotServed {
+    public DataKey newKey(String keyId, String domain, String topic) throws KeyProviderException {
         try {
             return provider.newKey(keyId, domain, topic);
         } catch (RuntimeException e) {
@@ -27,7 +27,7 @@ final class OutageReportingProvider implements Custodian {
     }
 
     @Override
-    public byte[] unwrap(WrappedKey key) throws NotServed {
+    public byte[] unwrap(WrappedKey key) throws KeyProviderException {
         try {
             return provider.unwrap(key);
         } catch (RuntimeException e) {
@@ -39,9 +39,9 @@ final class OutageReportingProvider implements Custodian {
      * Returns an outage that names the exception's class but omits its message, which comes from
      * other code.
      */
-    private static NotServed asOutage(RuntimeException e, String keyId) {
-        return new NotServed(
-                NotServed.Meaning.UNAVAILABLE,
+    private static KeyProviderException asOutage(RuntimeException e, String keyId) {
+        return new KeyProviderException(
+                KeyProviderException.Kind.UNAVAILABLE,
                 String.format(
                         "the request for key %s failed with %s: check the key provider's jars on "
                                 + "the class path, and its settings",

@@ -13,9 +13,9 @@ import java.util.concurrent.locks.ReentrantLock;
 import javax.crypto.AEADBadTagException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
 
 /**
  * Validates and decrypts the records of one topic for a reader, and caches their sessions.
@@ -45,7 +45,7 @@ final class TopicDecryptor {
         String origin; // the topic that records were written to; differs if a mirror renames it
         Declaration declared; // of the origin
         Set<String> skipped; // sessions whose records are refused
-        Map<String, Custodian> providers; // by scheme
+        Map<String, KeyProvider> providers; // by scheme
     }
 
     private final Config config;
@@ -141,7 +141,7 @@ final class TopicDecryptor {
                 CachedSession entry = getOrOpenSession(header);
                 recent[slot(header, 0)] = entry;
                 return entry.session;
-            } catch (NotServed e) {
+            } catch (KeyProviderException e) {
                 reportFailure(e, header);
             }
             clock.pause(waiter, Clock.jitter(delay, 0.5, 1));
@@ -149,8 +149,8 @@ final class TopicDecryptor {
     }
 
     /** Logs a failed request that will be retried, or throws if a retry cannot help. */
-    private void reportFailure(NotServed failure, byte[] header) throws Refusal {
-        boolean isDenied = failure.meaning == NotServed.Meaning.DENIED;
+    private void reportFailure(KeyProviderException failure, byte[] header) throws Refusal {
+        boolean isDenied = failure.kind == KeyProviderException.Kind.DENIED;
         String advice = String.format(isDenied ? SKIP_ADVICE : " (session %s)", sessionId(header));
         String problem = nameTopic(failure.getMessage() + advice);
         // Identities are read only once.
@@ -180,7 +180,7 @@ final class TopicDecryptor {
      * Returns the cached session of a session header, or opens it. The lock lets one thread call
      * the key service, and the others use its result.
      */
-    private CachedSession getOrOpenSession(byte[] data) throws Refusal, NotServed {
+    private CachedSession getOrOpenSession(byte[] data) throws Refusal, KeyProviderException {
         try {
             lock.lockInterruptibly();
         } catch (InterruptedException e) {
@@ -262,20 +262,21 @@ final class TopicDecryptor {
         }
     }
 
-    private Session unwrapSession(SessionHeader.Parsed parsed) throws Refusal, NotServed {
+    private Session unwrapSession(SessionHeader.Parsed parsed)
+            throws Refusal, KeyProviderException {
         SessionHeader header = parsed.header;
         String key = header.scheme + "," + header.key.keyId + "," + header.key.version;
         byte[] dataKey;
         try {
             dataKey = config.providers.get(header.scheme).unwrap(header.key);
-        } catch (NotServed e) {
+        } catch (KeyProviderException e) {
             long now = clock.now();
             KeyError previous = keyErrors.get(key);
-            if (previous == null || previous.meaning != e.meaning) {
-                previous = new KeyError(e.meaning, now);
+            if (previous == null || previous.kind != e.kind) {
+                previous = new KeyError(e.kind, now);
                 keyErrors.put(key, previous);
             }
-            if (now - previous.since >= e.meaning.readerWaits) {
+            if (now - previous.since >= e.kind.readerWaitNs) {
                 throw new Refusal("unwrap", e.getMessage());
             }
             throw e;
@@ -330,11 +331,11 @@ final class TopicDecryptor {
 
     /** The kind of error that a key service returns for a key, and since when. */
     private static final class KeyError {
-        final NotServed.Meaning meaning;
+        final KeyProviderException.Kind kind;
         final long since;
 
-        KeyError(NotServed.Meaning meaning, long since) {
-            this.meaning = meaning;
+        KeyError(KeyProviderException.Kind kind, long since) {
+            this.kind = kind;
             this.since = since;
         }
     }

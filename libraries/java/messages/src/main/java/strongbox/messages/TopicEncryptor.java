@@ -4,9 +4,9 @@ import java.security.PrivateKey;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
 import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
@@ -41,7 +41,7 @@ final class TopicEncryptor {
         String writer;
         PrivateKey signer;
         KeyName key;
-        Custodian provider;
+        KeyProvider provider;
     }
 
     private final Config config;
@@ -120,7 +120,7 @@ final class TopicEncryptor {
         DataKey key;
         try {
             key = config.provider.newKey(config.key.id, config.domain, config.topic);
-        } catch (NotServed e) {
+        } catch (KeyProviderException e) {
             handleFailure(current, e);
             return;
         }
@@ -139,21 +139,21 @@ final class TopicEncryptor {
         }
     }
 
-    private synchronized void handleFailure(ActiveSession current, NotServed failure) {
+    private synchronized void handleFailure(ActiveSession current, KeyProviderException failure) {
         long now = clock.now();
         lastError = PropertyNames.nameTopic(failure.getMessage(), config.topic);
         noRetryUntil = now + FAILURE_TTL;
-        isUnavailable = failure.meaning == NotServed.Meaning.UNAVAILABLE;
+        isUnavailable = failure.kind == KeyProviderException.Kind.UNAVAILABLE;
         if (current == null || current != active) {
             return;
         }
         current.nextRequestAt = now + RETRY_INTERVAL;
-        boolean isRefusal = failure.meaning != NotServed.Meaning.UNAVAILABLE;
+        boolean isRefusal = failure.kind != KeyProviderException.Kind.UNAVAILABLE;
         if (isRefusal && !current.isRefused) {
             current.refusedSince = now;
         }
         current.isRefused = isRefusal;
-        if (isRefusal && now - current.refusedSince >= failure.meaning.writerGoesOn) {
+        if (isRefusal && now - current.refusedSince >= failure.kind.writerGraceNs) {
             active = null;
             LOG.error(
                     "topic {}: encryption has stopped, and no records can be sent: {}",

@@ -9,10 +9,10 @@ import java.util.Base64;
 import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
@@ -23,7 +23,7 @@ import strongbox.messages.custody.WrappedKey;
  * <p>Data keys are generated here: the engine can bind what it encrypts to a domain and topic, but
  * not the data keys that it generates itself.
  */
-final class Vault implements Custodian {
+final class Vault implements KeyProvider {
     private static final Duration TIMEOUT = Duration.ofSeconds(10);
     private static final Pattern VERSION = Pattern.compile("[0-9]{1,18}");
     private static final Pattern CIPHERTEXT =
@@ -32,14 +32,14 @@ final class Vault implements Custodian {
             Pattern.compile("\"plaintext\"\\s*:\\s*\"([A-Za-z0-9+/=]*)\"");
 
     /** Creates the {@code vault} key provider. Found by {@link java.util.ServiceLoader}. */
-    public static final class Provider implements Custodian.Provider {
+    public static final class Factory implements KeyProvider.Factory {
         @Override
         public String scheme() {
             return "vault";
         }
 
         @Override
-        public Custodian custodian(Map<String, String> settings, boolean reading) {
+        public KeyProvider create(Map<String, String> settings, boolean reading) {
             return new Vault(settings, TIMEOUT);
         }
     }
@@ -51,7 +51,7 @@ final class Vault implements Custodian {
     }
 
     @Override
-    public DataKey newKey(String keyId, String domain, String topic) throws NotServed {
+    public DataKey newKey(String keyId, String domain, String topic) throws KeyProviderException {
         byte[] key = SystemRandom.unbuffered(DataKey.LENGTH);
         Matcher match =
                 callTransit(
@@ -66,7 +66,7 @@ final class Vault implements Custodian {
     }
 
     @Override
-    public byte[] unwrap(WrappedKey key) throws NotServed {
+    public byte[] unwrap(WrappedKey key) throws KeyProviderException {
         if (!VERSION.matcher(key.version).matches()) { // it goes into JSON unescaped
             throw wrongKeyError("decrypt with Vault key " + key.keyId);
         }
@@ -91,7 +91,7 @@ final class Vault implements Custodian {
             String domain,
             String topic,
             Pattern expected)
-            throws NotServed {
+            throws KeyProviderException {
         String description = action + " with Vault key " + keyId;
         int slash = keyId.lastIndexOf('/');
         String path = keyId.substring(0, slash) + "/" + action + keyId.substring(slash);
@@ -110,60 +110,60 @@ final class Vault implements Custodian {
     }
 
     /** Classifies an error response by its status and the transit engine's message. */
-    private static NotServed classifyError(int status, String body, String description) {
+    private static KeyProviderException classifyError(int status, String body, String description) {
         if (status == 404) {
-            return new NotServed(
-                    Meaning.DENIED,
+            return new KeyProviderException(
+                    Kind.DENIED,
                     description
                             + ": Vault has no such mount: correct strongbox.keys.TOPIC or "
                             + "strongbox.vault.namespace");
         }
         if (status != 400) {
-            return new NotServed(
-                    Meaning.UNAVAILABLE,
+            return new KeyProviderException(
+                    Kind.UNAVAILABLE,
                     description + ": Vault is temporarily unavailable (HTTP " + status + ")");
         }
         if (body.contains("encryption key not found") || body.contains("version is too new")) {
-            return new NotServed(
-                    Meaning.DENIED,
+            return new KeyProviderException(
+                    Kind.DENIED,
                     description
                             + ": Vault does not know the key or this version of it: correct "
                             + "strongbox.keys.TOPIC, strongbox.vault.address or "
                             + "strongbox.vault.namespace");
         }
         if (body.contains("(too old)")) {
-            return new NotServed(
-                    Meaning.DISABLED,
+            return new KeyProviderException(
+                    Kind.DISABLED,
                     description
                             + ": this key version is disabled: to read the record, lower the key's "
                             + "min_decryption_version in Vault");
         }
         if (body.contains("soft-deleted")) {
-            return new NotServed(
-                    Meaning.DISABLED,
+            return new KeyProviderException(
+                    Kind.DISABLED,
                     description + ": the key is soft-deleted: restore it in Vault");
         }
         if (body.contains("invalid ciphertext") || body.contains("message authentication failed")) {
             return wrongKeyError(description);
         }
-        return new NotServed(
-                Meaning.DENIED,
+        return new KeyProviderException(
+                Kind.DENIED,
                 description
                         + ": Vault refuses the request: the key must be of type aes256-gcm96, with "
                         + "derived=false");
     }
 
-    private static NotServed wrongKeyError(String description) {
-        return new NotServed(
-                Meaning.DAMAGED,
+    private static KeyProviderException wrongKeyError(String description) {
+        return new KeyProviderException(
+                Kind.DAMAGED,
                 description
                         + ": the record's data key is damaged, or was wrapped for another key, "
                         + "domain or topic");
     }
 
-    private static NotServed notVaultError(String description) {
-        return new NotServed(
-                Meaning.UNAVAILABLE,
+    private static KeyProviderException notVaultError(String description) {
+        return new KeyProviderException(
+                Kind.UNAVAILABLE,
                 description + ": the response is not from Vault: check " + VAULT_ADDRESS);
     }
 
@@ -171,7 +171,8 @@ final class Vault implements Custodian {
         return Base64.getEncoder().encodeToString(data);
     }
 
-    private static byte[] decodeBase64(String text, String action, String keyId) throws NotServed {
+    private static byte[] decodeBase64(String text, String action, String keyId)
+            throws KeyProviderException {
         try {
             return Base64.getDecoder().decode(text);
         } catch (IllegalArgumentException e) {

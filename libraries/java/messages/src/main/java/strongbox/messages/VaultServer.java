@@ -21,8 +21,8 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLException;
 import org.apache.kafka.common.config.ConfigException;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.SecretFile;
 
 /**
@@ -68,7 +68,8 @@ final class VaultServer {
      * @param description names the request in error messages.
      * @return the response, unless it rejects the token or shows that the server is unavailable.
      */
-    HttpResponse<String> post(String path, String body, String description) throws NotServed {
+    HttpResponse<String> post(String path, String body, String description)
+            throws KeyProviderException {
         Operation operation = new Operation(description);
         if (!operation.token.equals(lastToken.text)
                 || lastToken.isExpired()) { // an agent may have renewed it
@@ -109,7 +110,7 @@ final class VaultServer {
         private final String description;
         private final long deadline = System.nanoTime() + timeout.toNanos();
 
-        Operation(String description) throws NotServed {
+        Operation(String description) throws KeyProviderException {
             this.description = description;
             if (appRole != null) {
                 logIn("");
@@ -118,7 +119,7 @@ final class VaultServer {
             try {
                 token = new String(SecretFile.read(tokenFile, "Vault token"), US_ASCII).strip();
             } catch (ConfigException e) {
-                throw new NotServed(Meaning.UNAVAILABLE, e.getMessage());
+                throw new KeyProviderException(Kind.UNAVAILABLE, e.getMessage());
             }
             if (!token.matches("[!-~]+")) { // HttpClient's exception would quote the token
                 throw unavailable(
@@ -128,13 +129,14 @@ final class VaultServer {
         }
 
         /** Takes the AppRole's token, or a new one in place of the rejected one. */
-        void logIn(String rejected) throws NotServed {
+        void logIn(String rejected) throws KeyProviderException {
             AppRole.Sender sender =
                     (path, fromRoot, body) -> post(anonymous(path, fromRoot), body);
             token = appRole.token(rejected, sender, description);
         }
 
-        HttpResponse<String> post(HttpRequest.Builder request, String body) throws NotServed {
+        HttpResponse<String> post(HttpRequest.Builder request, String body)
+                throws KeyProviderException {
             return send(
                     request.header("Content-Type", "application/json")
                             .POST(HttpRequest.BodyPublishers.ofString(body, US_ASCII)));
@@ -144,7 +146,7 @@ final class VaultServer {
          * Looks up the token and caches its expiry. That succeeds only while the token is valid and
          * may look itself up.
          */
-        boolean isTokenAlive() throws NotServed {
+        boolean isTokenAlive() throws KeyProviderException {
             long now = System.nanoTime();
             HttpResponse<String> response = send(request("auth/token/lookup-self").GET());
             boolean isAlive = response.statusCode() == 200;
@@ -160,7 +162,7 @@ final class VaultServer {
         }
 
         /** Returns the error for an HTTP 403, after finding out whether the token has expired. */
-        NotServed explainForbidden() throws NotServed {
+        KeyProviderException explainForbidden() throws KeyProviderException {
             if (appRole != null || isTokenAlive()) {
                 return denied("the token's policy lacks this path, or there is no such key");
             }
@@ -185,7 +187,7 @@ final class VaultServer {
                     : request.header("X-Vault-Namespace", namespace);
         }
 
-        HttpResponse<String> send(HttpRequest.Builder request) throws NotServed {
+        HttpResponse<String> send(HttpRequest.Builder request) throws KeyProviderException {
             CompletableFuture<HttpResponse<String>> future =
                     client.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString(US_ASCII));
             try {
@@ -211,7 +213,7 @@ final class VaultServer {
             }
         }
 
-        private void checkAvailable(int status, String body) throws NotServed {
+        private void checkAvailable(int status, String body) throws KeyProviderException {
             if (status == 503) {
                 throw unavailable("Vault is sealed or down: unseal it (HTTP 503)");
             }
@@ -233,14 +235,14 @@ final class VaultServer {
             }
         }
 
-        private NotServed unavailable(String format, Object... arguments) {
-            return new NotServed(
-                    Meaning.UNAVAILABLE, description + ": " + String.format(format, arguments));
+        private KeyProviderException unavailable(String format, Object... arguments) {
+            return new KeyProviderException(
+                    Kind.UNAVAILABLE, description + ": " + String.format(format, arguments));
         }
 
-        private NotServed denied(String format, Object... arguments) {
-            return new NotServed(
-                    Meaning.DENIED,
+        private KeyProviderException denied(String format, Object... arguments) {
+            return new KeyProviderException(
+                    Kind.DENIED,
                     description + ": Vault denies access: " + String.format(format, arguments));
         }
     }

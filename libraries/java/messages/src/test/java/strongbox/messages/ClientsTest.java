@@ -46,7 +46,7 @@ class ClientsTest {
 
     @BeforeEach
     void settings() {
-        TestService.Provider.service = service;
+        TestService.Factory.service = service;
         properties = TestSettings.in(folder);
         properties.put("strongbox.serializer", StringSerializer.class.getName());
         properties.put("strongbox.deserializer", StringDeserializer.class);

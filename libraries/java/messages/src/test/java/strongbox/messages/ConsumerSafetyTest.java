@@ -22,7 +22,7 @@ class ConsumerSafetyTest {
 
     @BeforeEach
     void settings() {
-        TestService.Provider.service = new TestService();
+        TestService.Factory.service = new TestService();
         properties = TestSettings.in(folder);
     }
 

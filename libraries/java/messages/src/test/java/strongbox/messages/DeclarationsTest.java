@@ -29,7 +29,7 @@ class DeclarationsTest {
 
     @TestFactory
     Stream<DynamicTest> settingsVectorsGiveTheExpectedResult() throws IOException {
-        TestService.Provider.service = new TestService();
+        TestService.Factory.service = new TestService();
         Path key = folder.resolve("payments.pem");
         NewSigningKeyTest.owned(key, Vectors.ALL.get("writers_key").asText());
         Map<String, String> payments =

@@ -58,7 +58,7 @@ class InnerFailureTest {
 
     @BeforeEach
     void settings() {
-        TestService.Provider.service = new TestService();
+        TestService.Factory.service = new TestService();
         properties = TestSettings.in(folder);
     }
 

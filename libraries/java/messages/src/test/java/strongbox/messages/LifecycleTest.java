@@ -25,7 +25,7 @@ import org.apache.kafka.connect.storage.StringConverter;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProviderException.Kind;
 
 /** Configures, shares, closes and reuses the classes as Spring, Streams and Connect do. */
 class LifecycleTest {
@@ -74,19 +74,19 @@ class LifecycleTest {
     @BeforeEach
     void settings() {
         CALLS.clear();
-        TestService.Provider.service = service;
+        TestService.Factory.service = service;
         properties = TestSettings.in(folder);
         value = Encryptor.of(properties).encrypt(MESSAGE, "orders");
     }
 
     private void failOnce() {
         AtomicBoolean hasFailed = new AtomicBoolean();
-        service.failure = () -> hasFailed.getAndSet(true) ? null : Meaning.UNAVAILABLE;
+        service.failure = () -> hasFailed.getAndSet(true) ? null : Kind.UNAVAILABLE;
     }
 
     /** Starts an outage, and returns once the call waits in another thread. */
     private <T> FutureTask<T> startWaiting(Callable<T> call) throws InterruptedException {
-        service.failWith(Meaning.UNAVAILABLE);
+        service.failWith(Kind.UNAVAILABLE);
         FutureTask<T> task = new FutureTask<>(call);
         Thread thread = new Thread(task);
         thread.setDaemon(true);

@@ -31,7 +31,7 @@ class MistakesTest {
 
     @BeforeEach
     void settings() {
-        TestService.Provider.service = new TestService();
+        TestService.Factory.service = new TestService();
         properties = TestSettings.in(folder);
         value = Encryptor.of(properties).encrypt(CANARY.getBytes(UTF_8), "orders");
     }

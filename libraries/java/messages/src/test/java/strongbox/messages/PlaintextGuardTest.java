@@ -54,7 +54,7 @@ class PlaintextGuardTest {
 
     @BeforeEach
     void settings() throws IOException {
-        TestService.Provider.service = new TestService();
+        TestService.Factory.service = new TestService();
         broker.bind(new InetSocketAddress("127.0.0.1", 0));
         properties = TestSettings.in(folder);
         properties.put("bootstrap.servers", "127.0.0.1:" + broker.getLocalPort());

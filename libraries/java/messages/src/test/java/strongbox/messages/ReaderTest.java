@@ -22,8 +22,8 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
-import strongbox.messages.custody.Custodian;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException.Kind;
 
 /** Tests a reader's caches, and its behaviour when the key service fails. */
 class ReaderTest {
@@ -32,7 +32,7 @@ class ReaderTest {
     @TempDir Path folder;
     private final TestClock clock = new TestClock();
     private final TestService service = new TestService();
-    private final Map<String, Custodian> providers = Map.of("vault", service);
+    private final Map<String, KeyProvider> providers = Map.of("vault", service);
     private Map<String, Object> properties;
     private Encryptor writer;
 
@@ -69,7 +69,7 @@ class ReaderTest {
     void waitsOutAKeyServiceOutage() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         long start = clock.now();
-        service.failure = () -> clock.now() - start < Clock.HOUR ? Meaning.UNAVAILABLE : null;
+        service.failure = () -> clock.now() - start < Clock.HOUR ? Kind.UNAVAILABLE : null;
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
         assertTrue(clock.pauses > 120, "it asks every half minute or sooner");
     }
@@ -77,7 +77,7 @@ class ReaderTest {
     @Test
     void waitsWhileTheKeyServiceDeniesAccess() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        service.failure = () -> clock.pauses < 100 ? Meaning.DENIED : null;
+        service.failure = () -> clock.pauses < 100 ? Kind.DENIED : null;
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
     }
 
@@ -97,7 +97,7 @@ class ReaderTest {
     void dataKeyThatCannotBeUnwrappedIsRefusedAtOnceAndCached() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         Decryptor reader = reader();
-        service.failWith(Meaning.DAMAGED);
+        service.failWith(Kind.DAMAGED);
         for (int count = 0; count < 100; count++) {
             assertEquals("unwrap", refusal(reader, value));
         }
@@ -113,7 +113,7 @@ class ReaderTest {
     void refusesADisabledKeyBeforeItsConsumerLeavesItsGroup() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         long start = clock.now();
-        service.failWith(Meaning.DISABLED);
+        service.failWith(Kind.DISABLED);
         assertEquals("unwrap", refusal(reader(), value));
         long waited = clock.now() - start;
         assertTrue(waited >= 180 * Clock.SECOND && waited < 211 * Clock.SECOND, "" + waited);
@@ -128,7 +128,7 @@ class ReaderTest {
                     long minutes = (clock.now() - start) / (60 * Clock.SECOND);
                     return minutes >= 20
                             ? null
-                            : minutes % 3 == 2 ? Meaning.UNAVAILABLE : Meaning.DISABLED;
+                            : minutes % 3 == 2 ? Kind.UNAVAILABLE : Kind.DISABLED;
                 };
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
     }
@@ -198,7 +198,7 @@ class ReaderTest {
                     }
                     return null;
                 };
-        Custodian provider = new OutageReportingProvider(service);
+        KeyProvider provider = new OutageReportingProvider(service);
         Decryptor reader =
                 new Decryptor(new Settings(properties), Map.of("vault", provider), clock);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));
@@ -234,7 +234,7 @@ class ReaderTest {
     @Timeout(value = 30, unit = TimeUnit.MINUTES)
     void closingOrInterruptingEndsAWait() throws Exception {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        service.failWith(Meaning.UNAVAILABLE);
+        service.failWith(Kind.UNAVAILABLE);
         Decryptor reader = new Decryptor(new Settings(properties), providers, new Clock());
         for (boolean closes : new boolean[] {true, false}) {
             Waiter waiter = new Waiter();

@@ -31,7 +31,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProviderException.Kind;
 
 /** Kafka Streams with {@code default.value.serde}, set up by properties alone. */
 class StreamsTest {
@@ -43,7 +43,7 @@ class StreamsTest {
 
     @BeforeEach
     void settings() {
-        TestService.Provider.service = service;
+        TestService.Factory.service = service;
         Map<String, Object> settings = TestSettings.in(folder);
         properties.putAll(settings);
         String writers = settings.get("strongbox.writers.orders").toString();
@@ -202,7 +202,7 @@ class StreamsTest {
         run();
         byte[] value = Encryptor.of(properties).encrypt("kept".getBytes(), "orders");
         AtomicInteger requests = new AtomicInteger();
-        service.failure = () -> requests.getAndIncrement() == 0 ? Meaning.UNAVAILABLE : null;
+        service.failure = () -> requests.getAndIncrement() == 0 ? Kind.UNAVAILABLE : null;
         driver.createInputTopic("orders", new StringSerializer(), Serdes.ByteArray().serializer())
                 .pipeInput("o1", value);
         assertEquals(Map.of("o1", "kept"), joined());

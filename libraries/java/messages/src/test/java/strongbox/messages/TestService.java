@@ -4,19 +4,19 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.function.Supplier;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
 import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
 /** A fake key service whose responses the test chooses. It records what it wrapped. */
-final class TestService implements Custodian {
+final class TestService implements KeyProvider {
     /**
      * The provider for all test settings. It is found before Vault's, as tests come first on the
      * class path.
      */
-    public static final class Provider implements Custodian.Provider {
+    public static final class Factory implements KeyProvider.Factory {
         static TestService service;
 
         @Override
@@ -25,13 +25,13 @@ final class TestService implements Custodian {
         }
 
         @Override
-        public Custodian custodian(Map<String, String> settings, boolean reading) {
+        public KeyProvider create(Map<String, String> settings, boolean reading) {
             return service;
         }
     }
 
     /** Null while the service is available. */
-    Supplier<NotServed.Meaning> failure = () -> null;
+    Supplier<KeyProviderException.Kind> failure = () -> null;
 
     String version = "1";
     int createdKeys;
@@ -39,7 +39,8 @@ final class TestService implements Custodian {
     private final Map<String, byte[]> keys = new HashMap<>();
 
     @Override
-    public synchronized DataKey newKey(String keyId, String domain, String topic) throws NotServed {
+    public synchronized DataKey newKey(String keyId, String domain, String topic)
+            throws KeyProviderException {
         createdKeys++;
         answer();
         byte[] key = SystemRandom.bytes(DataKey.LENGTH);
@@ -49,20 +50,20 @@ final class TestService implements Custodian {
     }
 
     @Override
-    public synchronized byte[] unwrap(WrappedKey key) throws NotServed {
+    public synchronized byte[] unwrap(WrappedKey key) throws KeyProviderException {
         opened++;
         answer();
         return keys.get(Arrays.toString(key.wrapped));
     }
 
-    void failWith(NotServed.Meaning meaning) {
-        failure = () -> meaning;
+    void failWith(KeyProviderException.Kind kind) {
+        failure = () -> kind;
     }
 
-    private void answer() throws NotServed {
-        NotServed.Meaning meaning = failure.get();
-        if (meaning != null) {
-            throw new NotServed(meaning, "the service says " + meaning);
+    private void answer() throws KeyProviderException {
+        KeyProviderException.Kind kind = failure.get();
+        if (kind != null) {
+            throw new KeyProviderException(kind, "the service says " + kind);
         }
     }
 }

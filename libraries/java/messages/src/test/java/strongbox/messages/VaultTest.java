@@ -26,10 +26,10 @@ import org.junit.jupiter.api.condition.DisabledIfEnvironmentVariable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.WrappedKey;
 
 /** Tests the handling of a real server's responses. */
@@ -68,7 +68,7 @@ class VaultTest {
         properties.put("strongbox.vault.ca.file", server.ca);
     }
 
-    private Custodian vault(String token) throws IOException {
+    private KeyProvider vault(String token) throws IOException {
         Path file = folder.resolve(token);
         Files.writeString(file, token + "\n");
         file.toFile().setReadable(false, false);
@@ -77,7 +77,7 @@ class VaultTest {
         return new Vault(new Settings(properties).all, Duration.ofSeconds(10));
     }
 
-    private static DataKey newKey(Custodian vault) throws NotServed {
+    private static DataKey newKey(KeyProvider vault) throws KeyProviderException {
         return vault.newKey(ORDERS, "production", "orders");
     }
 
@@ -85,22 +85,23 @@ class VaultTest {
         return new WrappedKey("production", topic, ORDERS, key.version, key.wrapped);
     }
 
-    private static void assertOpens(Custodian vault, DataKey key) throws NotServed {
+    private static void assertOpens(KeyProvider vault, DataKey key) throws KeyProviderException {
         assertArrayEquals(key.open, vault.unwrap(wrapped(key, "orders")));
     }
 
     private static void assertFailure(
-            Meaning meaning, String why, Custodian vault, WrappedKey key) {
-        NotServed answer = assertThrows(NotServed.class, () -> vault.unwrap(key));
+            Kind kind, String why, KeyProvider vault, WrappedKey key) {
+        KeyProviderException answer =
+                assertThrows(KeyProviderException.class, () -> vault.unwrap(key));
         String message = answer.getMessage();
-        assertEquals(meaning, answer.meaning, message);
+        assertEquals(kind, answer.kind, message);
         assertTrue(
                 message.startsWith("decrypt with Vault key transit/") && message.contains(why), message);
     }
 
     @Test
     void unwrapsKeysOfEachVersionUntilThatVersionIsDisabled() throws Exception {
-        Custodian vault = vault("root-token");
+        KeyProvider vault = vault("root-token");
         DataKey first = newKey(vault);
         server.does("POST", "transit/keys/orders/rotate", "{}");
         DataKey second = newKey(vault);
@@ -108,20 +109,20 @@ class VaultTest {
         assertOpens(vault, first);
         assertOpens(vault, second);
         server.does("POST", "transit/keys/orders/config", "{'min_decryption_version':2}");
-        assertFailure(Meaning.DISABLED, "min_decryption_version", vault, wrapped(first, "orders"));
+        assertFailure(Kind.DISABLED, "min_decryption_version", vault, wrapped(first, "orders"));
         assertOpens(vault, second);
     }
 
     @Test
     void unwrapErrorsNameWhatIsWrongWithTheKey() throws Exception {
-        Custodian vault = vault("root-token");
+        KeyProvider vault = vault("root-token");
         DataKey key = newKey(vault);
         assertFailure(
-                Meaning.DAMAGED, "was wrapped for another key", vault, wrapped(key, "invoices"));
+                Kind.DAMAGED, "was wrapped for another key", vault, wrapped(key, "invoices"));
         for (String version : new String[] {"", "x", "-1", "+1", "1\"", "1\\", "9".repeat(19)}) {
             WrappedKey damaged =
                     new WrappedKey("production", "orders", ORDERS, version, key.wrapped);
-            assertFailure(Meaning.DAMAGED, "was wrapped for another key", vault, damaged);
+            assertFailure(Kind.DAMAGED, "was wrapped for another key", vault, damaged);
         }
         for (String[] other :
                 new String[][] {
@@ -131,17 +132,17 @@ class VaultTest {
                 }) {
             WrappedKey missingKey =
                     new WrappedKey("production", "orders", other[0], other[1], key.wrapped);
-            assertFailure(Meaning.DENIED, other[2], vault, missingKey);
+            assertFailure(Kind.DENIED, other[2], vault, missingKey);
         }
     }
 
     @Test
     @DisabledIfEnvironmentVariable(named = "STRONGBOX_TEST_VAULT", matches = ".+")
     void softDeletedKeyCountsAsDisabledUntilRestored() throws Exception {
-        Custodian vault = vault("root-token");
+        KeyProvider vault = vault("root-token");
         DataKey key = newKey(vault);
         server.does("DELETE", "transit/keys/orders/soft-delete", "");
-        assertFailure(Meaning.DISABLED, "is soft-deleted", vault, wrapped(key, "orders"));
+        assertFailure(Kind.DISABLED, "is soft-deleted", vault, wrapped(key, "orders"));
         server.does("POST", "transit/keys/orders/soft-delete-restore", "{}");
         assertOpens(vault, key);
     }
@@ -158,7 +159,7 @@ class VaultTest {
         return file;
     }
 
-    private Custodian byRole(String mount) {
+    private KeyProvider byRole(String mount) {
         properties.put("strongbox.vault.approle", mount);
         return new Vault(new Settings(properties).all, Duration.ofSeconds(10));
     }
@@ -166,14 +167,14 @@ class VaultTest {
     @Test
     void logsInByAppRoleAgainWhenItsTokenIsRevoked() throws Exception {
         role("", "billing");
-        Custodian vault = byRole("approle");
+        KeyProvider vault = byRole("approle");
         DataKey key = newKey(vault);
         assertOpens(byRole("/auth/approle/"), key);
         server.does("POST", "sys/leases/revoke-prefix/auth/approle/login", "{'sync':true}");
         assertOpens(vault, key);
         WrappedKey other = new WrappedKey("production", "orders", "transit/x", "1", key.wrapped);
-        assertFailure(Meaning.DENIED, "policy lacks this path", vault, other);
-        assertFailure(Meaning.DENIED, "vault.approle", byRole("other"), wrapped(key, "orders"));
+        assertFailure(Kind.DENIED, "policy lacks this path", vault, other);
+        assertFailure(Kind.DENIED, "vault.approle", byRole("other"), wrapped(key, "orders"));
         assertThrows(ConfigException.class, () -> vault("root-token"));
     }
 
@@ -182,12 +183,12 @@ class VaultTest {
         Path file = role("", "payments");
         String right = Files.readString(file);
         DataKey key = newKey(byRole("approle"));
-        Custodian vault = byRole("approle");
+        KeyProvider vault = byRole("approle");
         for (int attempt = 0; attempt < 8; attempt++) {
             Files.writeString(file, "wr\"ong\\");
-            assertFailure(Meaning.DENIED, "new secret ID", vault, wrapped(key, "orders"));
+            assertFailure(Kind.DENIED, "new secret ID", vault, wrapped(key, "orders"));
             Files.writeString(file, right + "\nnotes");
-            assertFailure(Meaning.UNAVAILABLE, "one line", vault, wrapped(key, "orders"));
+            assertFailure(Kind.UNAVAILABLE, "one line", vault, wrapped(key, "orders"));
         }
         Files.writeString(file, right);
         assertOpens(vault, key);
@@ -213,8 +214,8 @@ class VaultTest {
     void anExpiredTokenIsNoRefusalAndStopsNoWriter() throws Exception {
         TestClock clock = new TestClock();
         String renewed;
-        Custodian later;
-        Custodian vault;
+        KeyProvider later;
+        KeyProvider vault;
         Encryptor writer;
         DataKey key;
         for (int ttlSeconds = 1; ; ttlSeconds *= 2) { // raised if one second is too short
@@ -228,7 +229,7 @@ class VaultTest {
                 writer = new Encryptor(new Settings(properties), Map.of("vault", vault), clock);
                 writer.encrypt(new byte[1], "orders");
                 break;
-            } catch (NotServed | NoKeyException | AssertionError e) {
+            } catch (KeyProviderException | NoKeyException | AssertionError e) {
                 if (ttlSeconds > 60) {
                     throw e;
                 }
@@ -239,12 +240,12 @@ class VaultTest {
             try {
                 vault.unwrap(orders);
                 Thread.sleep(20);
-            } catch (NotServed e) {
+            } catch (KeyProviderException e) {
                 isTokenValid = false;
             }
         }
         assertFailure(
-                Meaning.UNAVAILABLE, "the token has expired: renew " + TOKEN_FILE, vault, orders);
+                Kind.UNAVAILABLE, "the token has expired: renew " + TOKEN_FILE, vault, orders);
         for (int minutes = 0; minutes < 60; minutes += 10) {
             clock.turn(600 * Clock.SECOND);
             writer.encrypt(new byte[1], "orders");
@@ -252,22 +253,22 @@ class VaultTest {
 
         // The other client saw the token's first expiry, and then its renewal.
         WrappedKey bills = new WrappedKey("production", "bills", "transit/bills", "1", key.wrapped);
-        assertFailure(Meaning.DENIED, "policy lacks this path", later, bills);
+        assertFailure(Kind.DENIED, "policy lacks this path", later, bills);
         server.call(renewed, "POST", "auth/token/revoke-self", "{}");
-        assertFailure(Meaning.DENIED, "the token was revoked or is wrong", later, orders);
+        assertFailure(Kind.DENIED, "the token was revoked or is wrong", later, orders);
         Files.writeString(folder.resolve(renewed), server.token("'ttl':'1h'"));
         assertOpens(later, key);
     }
 
     @Test
     void readsTokenAndCaFilesAsEditorsSaveThem() throws Exception {
-        String authority = Files.readString(Path.of(server.ca));
-        Map<String, byte[]> authorities = SettingsTest.saved(authority);
+        String caPem = Files.readString(Path.of(server.ca));
+        Map<String, byte[]> savedCas = SettingsTest.saved(caPem);
         Path ca = folder.resolve("ca.pem");
         properties.put("strongbox.vault.ca.file", ca.toString());
         for (Map.Entry<String, byte[]> saved : SettingsTest.saved("root-token\n").entrySet()) {
-            Files.write(ca, authorities.get(saved.getKey()));
-            Custodian vault = vault("root-token");
+            Files.write(ca, savedCas.get(saved.getKey()));
+            KeyProvider vault = vault("root-token");
             Files.write(folder.resolve("root-token"), saved.getValue());
             assertOpens(vault, newKey(vault));
         }
@@ -278,7 +279,7 @@ class VaultTest {
         DataKey key = newKey(vault("root-token"));
         properties.remove("strongbox.vault.ca.file");
         assertFailure(
-                Meaning.UNAVAILABLE,
+                Kind.UNAVAILABLE,
                 "no answer (SSLHandshakeException): check strongbox.vault.ca.file",
                 vault("root-token"),
                 wrapped(key, "orders"));
@@ -287,13 +288,13 @@ class VaultTest {
     @Test
     @Order(Integer.MAX_VALUE)
     void sealedOrUnreachableVaultIsAnOutage() throws Exception {
-        Custodian vault = vault("root-token");
+        KeyProvider vault = vault("root-token");
         WrappedKey key = wrapped(newKey(vault), "orders");
         server.does("POST", "sys/seal", "");
-        assertFailure(Meaning.UNAVAILABLE, "Vault is sealed", vault, key);
+        assertFailure(Kind.UNAVAILABLE, "Vault is sealed", vault, key);
         server.end();
         assertFailure(
-                Meaning.UNAVAILABLE, "check the network and strongbox.vault.address", vault, key);
+                Kind.UNAVAILABLE, "check the network and strongbox.vault.address", vault, key);
     }
 
     /** Responses that OpenBao's test server never gives. */
@@ -332,9 +333,9 @@ class VaultTest {
                     "strongbox.vault.address", "http://127.0.0.1:" + other.getAddress().getPort());
             vault("token");
             Duration timeout = Duration.ofMillis(answer == null ? 300 : 10_000);
-            Custodian vault = new Vault(new Settings(properties).all, timeout);
+            KeyProvider vault = new Vault(new Settings(properties).all, timeout);
             assertFailure(
-                    Meaning.UNAVAILABLE,
+                    Kind.UNAVAILABLE,
                     why,
                     vault,
                     new WrappedKey("production", "orders", ORDERS, "1", new byte[1]));

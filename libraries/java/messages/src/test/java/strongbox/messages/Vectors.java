@@ -10,9 +10,9 @@ import java.util.Map;
 import java.util.TreeMap;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
 import strongbox.messages.custody.WrappedKey;
 
 /** libraries/vectors/messages.json, which every implementation is tested with. */
@@ -42,22 +42,23 @@ final class Vectors {
     }
 
     /** Unwraps the data keys that the vectors list, for each scheme. */
-    static Map<String, Custodian> providers() {
-        Custodian table =
-                new Custodian() {
+    static Map<String, KeyProvider> providers() {
+        KeyProvider table =
+                new KeyProvider() {
                     @Override
                     public DataKey newKey(String keyId, String domain, String topic) {
                         throw new UnsupportedOperationException();
                     }
 
                     @Override
-                    public byte[] unwrap(WrappedKey key) throws NotServed {
+                    public byte[] unwrap(WrappedKey key) throws KeyProviderException {
                         StringBuilder name = new StringBuilder();
                         for (byte part : key.wrapped) {
                             name.append(String.format("%02x", part));
                         }
                         if (!ALL.get("custody").has(name.toString())) {
-                            throw new NotServed(NotServed.Meaning.DAMAGED, "not in the table");
+                            throw new KeyProviderException(
+                                    KeyProviderException.Kind.DAMAGED, "not in the table");
                         }
                         return hex(ALL.get("custody"), name.toString());
                     }

@@ -17,8 +17,8 @@ import org.apache.kafka.common.config.ConfigException;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
-import strongbox.messages.custody.Custodian;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException.Kind;
 
 /** Tests when a writer starts a new session, keeps the old one, or stops. */
 class WriterTest {
@@ -27,7 +27,7 @@ class WriterTest {
     @TempDir Path folder;
     private final TestClock clock = new TestClock();
     private final TestService service = new TestService();
-    private final Map<String, Custodian> providers = Map.of("vault", service);
+    private final Map<String, KeyProvider> providers = Map.of("vault", service);
     private Map<String, Object> properties;
     private Encryptor writer;
 
@@ -72,7 +72,7 @@ class WriterTest {
     @Test
     void blocksOnlyOnceOnAKeyServiceThatIsDown() {
         String before = session();
-        service.failWith(Meaning.UNAVAILABLE);
+        service.failWith(Kind.UNAVAILABLE);
         clock.turn(Clock.HOUR);
         assertEquals(before, session());
         service.failWith(null);
@@ -86,7 +86,7 @@ class WriterTest {
     void keepsItsDataKeyFor48HoursOfOutage() {
         long start = clock.now();
         String before = session();
-        service.failWith(Meaning.UNAVAILABLE);
+        service.failWith(Kind.UNAVAILABLE);
         while (clock.now() - start < 48 * Clock.HOUR) {
             assertEquals(before, session());
             clock.turn(600 * Clock.SECOND);
@@ -100,7 +100,7 @@ class WriterTest {
     @Test
     void stopsAtTheNextKeyCheckWhenItsKeyIsDisabled() {
         session();
-        service.failWith(Meaning.DISABLED);
+        service.failWith(Kind.DISABLED);
         clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         session(); // starts a background request
         assertTrue(noKey().startsWith("topic orders: the record was not sent"));
@@ -109,7 +109,7 @@ class WriterTest {
     @Test
     void stopsWhenItWasDeniedForFiveMinutes() {
         session();
-        service.failWith(Meaning.DENIED);
+        service.failWith(Kind.DENIED);
         clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         long deniedAt = clock.now();
         while (clock.now() - deniedAt < 300 * Clock.SECOND) {
@@ -122,7 +122,7 @@ class WriterTest {
 
     @Test
     void withoutAKeyThrowsAndDoesNotRetryForEachRecord() {
-        service.failWith(Meaning.UNAVAILABLE);
+        service.failWith(Kind.UNAVAILABLE);
         for (int count = 0; count < 100; count++) {
             noKey();
         }
@@ -131,7 +131,7 @@ class WriterTest {
 
     @Test
     void writerForStreamsAndConnectWaitsForItsKey() {
-        service.failure = () -> clock.pauses < 100 ? Meaning.DAMAGED : null;
+        service.failure = () -> clock.pauses < 100 ? Kind.DAMAGED : null;
         byte[] value = writer.encrypt(MESSAGE, "orders", new Waiter());
         Decryptor reader = new Decryptor(new Settings(properties), providers, clock);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));

@@ -11,9 +11,9 @@ import java.security.MessageDigest;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeSet;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
 import strongbox.messages.custody.SystemRandom;
 import strongbox.messages.custody.WrappedKey;
 
@@ -23,7 +23,7 @@ import strongbox.messages.custody.WrappedKey;
  *
  * <p>Calls are synchronized, as Jagged does not document its keys as thread-safe.
  */
-final class Age implements Custodian {
+final class Age implements KeyProvider {
     /** The public keys of the readers of one age key. */
     static final class Recipients {
         final String version;
@@ -68,26 +68,27 @@ final class Age implements Custodian {
     }
 
     @Override
-    public synchronized byte[] unwrap(WrappedKey key) throws NotServed {
+    public synchronized byte[] unwrap(WrappedKey key) throws KeyProviderException {
         String description = "age key " + key.keyId + " (" + key.version + ")";
         try {
             return AgeFile.open(key.wrapped, identities);
         } catch (GeneralSecurityException | IOException | RuntimeException e) {
             if (!AgeFile.isSupported()) {
-                throw new NotServed(
-                        NotServed.Meaning.UNAVAILABLE,
+                throw new KeyProviderException(
+                        KeyProviderException.Kind.UNAVAILABLE,
                         description + ": " + AgeFile.UNSUPPORTED_JVM);
             }
             if (e instanceof UnsupportedRecipientStanzaException) {
-                throw new NotServed(
-                        NotServed.Meaning.DENIED,
+                throw new KeyProviderException(
+                        KeyProviderException.Kind.DENIED,
                         description
                                 + ": no identity matches the recipients of the data key: add the "
                                 + "identity of one of them to strongbox.age.identity.file and "
                                 + "restart");
             }
-            throw new NotServed(
-                    NotServed.Meaning.DAMAGED, description + ": the wrapped data key is damaged");
+            throw new KeyProviderException(
+                    KeyProviderException.Kind.DAMAGED,
+                    description + ": the wrapped data key is damaged");
         }
     }
 }

@@ -28,25 +28,25 @@ import org.apache.kafka.common.config.ConfigException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.NewSecretFile;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
 import strongbox.messages.custody.WrappedKey;
 
 /** Tests of recipients and identities, and of the errors when they do not match. */
 class AgeTest {
     @TempDir Path folder;
 
-    private static Custodian writer(String recipients) {
+    private static KeyProvider writer(String recipients) {
         Map<String, String> settings = Map.of("strongbox.age.recipients.set", recipients);
-        return new AgeProvider().custodian(settings, false);
+        return new AgeFactory().create(settings, false);
     }
 
-    private Custodian reader(String file) {
+    private KeyProvider reader(String file) {
         String path = folder.resolve(file).toString();
-        return new AgeProvider().custodian(Map.of("strongbox.age.identity.file", path), true);
+        return new AgeFactory().create(Map.of("strongbox.age.identity.file", path), true);
     }
 
     private static WrappedKey wrapped(DataKey key, byte[] file) {
@@ -61,10 +61,10 @@ class AgeTest {
         DataKey key = writer(ann + ", " + bob).newKey("set", "production", "orders");
         assertArrayEquals(key.open, reader("ann").unwrap(wrapped(key, key.wrapped)));
         assertArrayEquals(key.open, reader("bob").unwrap(wrapped(key, key.wrapped)));
-        assertEquals(Meaning.DENIED, answer(reader("eve"), wrapped(key, key.wrapped)));
+        assertEquals(Kind.DENIED, answer(reader("eve"), wrapped(key, key.wrapped)));
         byte[] damaged = key.wrapped.clone();
         damaged[damaged.length - 1] ^= 1;
-        assertEquals(Meaning.DAMAGED, answer(reader("ann"), wrapped(key, damaged)));
+        assertEquals(Kind.DAMAGED, answer(reader("ann"), wrapped(key, damaged)));
     }
 
     @Test
@@ -73,7 +73,7 @@ class AgeTest {
         JsonNode vectors = new ObjectMapper().readTree(file.toFile());
         String identity = vectors.get("age").get("identity").asText();
         NewSecretFile.create(folder.resolve("ann"), identity.getBytes(US_ASCII));
-        Custodian reader = reader("ann");
+        KeyProvider reader = reader("ann");
         List<String> wrong = new ArrayList<>();
         for (JsonNode vector : vectors.get("age_files")) {
             String hex = vector.get("file").asText();
@@ -85,9 +85,9 @@ class AgeTest {
             try {
                 byte[] key = reader.unwrap(new WrappedKey("production", "orders", "set", "", data));
                 result = key.length == DataKey.LENGTH && key[31] == 31 ? "opens" : "another key";
-            } catch (NotServed e) {
+            } catch (KeyProviderException e) {
                 result =
-                        Map.of(Meaning.DENIED, "denied", Meaning.DAMAGED, "damaged").get(e.meaning);
+                        Map.of(Kind.DENIED, "denied", Kind.DAMAGED, "damaged").get(e.kind);
             }
             if (!vector.get("result").asText().equals(result)) {
                 wrong.add(vector.get("name").asText() + ": " + result);
@@ -141,14 +141,14 @@ class AgeTest {
     void missingJavaAlgorithmIsNotTreatedAsABadRecord() throws Exception {
         String ann = NewIdentity.create(folder.resolve("ann"));
         DataKey key = writer(ann).newKey("set", "production", "orders");
-        Custodian reader = reader("ann");
+        KeyProvider reader = reader("ann");
         for (String lacking : new String[] {"SunEC", "SunJCE"}) { // X25519, and ChaCha20-Poly1305
             int position =
                     List.of(Security.getProviders()).indexOf(Security.getProvider(lacking)) + 1;
             Provider provider = Security.getProvider(lacking);
             Security.removeProvider(lacking);
             try {
-                assertEquals(Meaning.UNAVAILABLE, answer(reader, wrapped(key, key.wrapped)));
+                assertEquals(Kind.UNAVAILABLE, answer(reader, wrapped(key, key.wrapped)));
                 for (Executable start :
                         List.<Executable>of(() -> reader("ann"), () -> writer(ann))) {
                     String why = assertThrows(ConfigException.class, start).getMessage();
@@ -161,8 +161,8 @@ class AgeTest {
         assertArrayEquals(key.open, reader.unwrap(wrapped(key, key.wrapped)));
     }
 
-    private static Meaning answer(Custodian reader, WrappedKey key) {
-        return assertThrows(NotServed.class, () -> reader.unwrap(key)).meaning;
+    private static Kind answer(KeyProvider reader, WrappedKey key) {
+        return assertThrows(KeyProviderException.class, () -> reader.unwrap(key)).kind;
     }
 
     /** The recipient and its version are those of the shared vectors. */

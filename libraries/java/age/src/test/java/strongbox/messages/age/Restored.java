@@ -79,7 +79,7 @@ public final class Restored {
         }
         for (int copy = 0; copy < 2; copy++) {
             restore();
-            DataKey key = new AgeProvider().custodian(settings, false).newKey("set", "", "");
+            DataKey key = new AgeFactory().create(settings, false).newKey("set", "", "");
             int end = key.wrapped.length;
             show("data-key", key.open);
             show("age-payload-nonce", Arrays.copyOfRange(key.wrapped, end - 64, end - 48));

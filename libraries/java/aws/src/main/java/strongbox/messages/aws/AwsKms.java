@@ -17,10 +17,10 @@ import software.amazon.awssdk.services.kms.endpoints.KmsEndpointProvider;
 import software.amazon.awssdk.services.kms.model.DecryptResponse;
 import software.amazon.awssdk.services.kms.model.GenerateDataKeyResponse;
 import software.amazon.awssdk.services.kms.model.KmsException;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.WrappedKey;
 
 /**
@@ -28,7 +28,7 @@ import strongbox.messages.custody.WrappedKey;
  *
  * <p>Both are in the encryption context, so key policies can name them, and CloudTrail logs them.
  */
-final class AwsKms implements Custodian {
+final class AwsKms implements KeyProvider {
     // In bytes. KMS reports a longer wrapped key like a malformed request.
     private static final int LONGEST_BLOB = 6144;
     private static final Set<String> UNAVAILABLE =
@@ -62,7 +62,7 @@ final class AwsKms implements Custodian {
     }
 
     @Override
-    public DataKey newKey(String keyId, String domain, String topic) throws NotServed {
+    public DataKey newKey(String keyId, String domain, String topic) throws KeyProviderException {
         GenerateDataKeyResponse answer =
                 callKms(
                         "kms:GenerateDataKey",
@@ -84,9 +84,9 @@ final class AwsKms implements Custodian {
     }
 
     @Override
-    public byte[] unwrap(WrappedKey key) throws NotServed {
+    public byte[] unwrap(WrappedKey key) throws KeyProviderException {
         if (key.wrapped.length > LONGEST_BLOB) {
-            throw notIts("kms:Decrypt with " + key.keyId);
+            throw wrongKeyError("kms:Decrypt with " + key.keyId);
         }
         DecryptResponse answer =
                 callKms(
@@ -105,24 +105,25 @@ final class AwsKms implements Custodian {
         return open;
     }
 
-    private static byte[] plaintext(SdkBytes answer, String action, String arn) throws NotServed {
+    private static byte[] plaintext(SdkBytes answer, String action, String arn)
+            throws KeyProviderException {
         if (answer == null) {
             throw invalidResponse(action + " with " + arn);
         }
         return answer.asByteArray();
     }
 
-    private static NotServed notIts(String what) {
-        return new NotServed(
-                Meaning.DAMAGED,
+    private static KeyProviderException wrongKeyError(String what) {
+        return new KeyProviderException(
+                Kind.DAMAGED,
                 what
                         + ": the record's data key is damaged, or was wrapped for another key, "
                         + "domain or topic");
     }
 
-    private static NotServed invalidResponse(String what) {
-        return new NotServed(
-                Meaning.UNAVAILABLE,
+    private static KeyProviderException invalidResponse(String what) {
+        return new KeyProviderException(
+                Kind.UNAVAILABLE,
                 what + ": the response is not from AWS KMS: check strongbox.aws.endpoint");
     }
 
@@ -130,10 +131,10 @@ final class AwsKms implements Custodian {
         return Map.of("strongbox:domain", domain, "strongbox:topic", topic);
     }
 
-    private static void check(String returnedKey, String requestedKey) throws NotServed {
+    private static void check(String returnedKey, String requestedKey) throws KeyProviderException {
         if (!requestedKey.equals(returnedKey)) {
-            throw new NotServed(
-                    Meaning.DENIED,
+            throw new KeyProviderException(
+                    Kind.DENIED,
                     String.format(
                             "the response for KMS key %s names another key: check "
                                     + "strongbox.aws.endpoint",
@@ -142,15 +143,15 @@ final class AwsKms implements Custodian {
     }
 
     private <T> T callKms(String action, String arn, Function<KmsClient, T> operation)
-            throws NotServed {
+            throws KeyProviderException {
         String what = action + " with " + arn;
         try {
             return operation.apply(clients.computeIfAbsent(arn.split(":")[3], this::client));
         } catch (KmsException e) {
             throw refusal(e, what, arn);
         } catch (SdkException e) { // also when STS returns no credentials
-            throw new NotServed(
-                    Meaning.UNAVAILABLE,
+            throw new KeyProviderException(
+                    Kind.UNAVAILABLE,
                     String.format(
                             "%s: no answer (%s): check the network, AWS credentials and "
                                     + "strongbox.aws.endpoint",
@@ -179,30 +180,30 @@ final class AwsKms implements Custodian {
                 .build();
     }
 
-    private static NotServed refusal(KmsException e, String what, String arn) {
+    private static KeyProviderException refusal(KmsException e, String what, String arn) {
         String code = e.awsErrorDetails() == null ? null : e.awsErrorDetails().errorCode();
         String text = String.valueOf(e.getMessage()).toLowerCase(Locale.ROOT);
         if (e.isThrottlingException() || e.statusCode() >= 500 || UNAVAILABLE.contains("" + code)) {
-            return new NotServed(
-                    Meaning.UNAVAILABLE, what + ": KMS is temporarily unavailable (" + code + ")");
+            return new KeyProviderException(
+                    Kind.UNAVAILABLE, what + ": KMS is temporarily unavailable (" + code + ")");
         }
         if (code == null || code.isEmpty()) {
             return invalidResponse(what);
         }
         if (e.isClockSkewException()) {
-            return new NotServed(
-                    Meaning.UNAVAILABLE,
+            return new KeyProviderException(
+                    Kind.UNAVAILABLE,
                     what + ": this machine's clock is wrong (" + code + "): synchronize it");
         }
         if (CREDENTIALS.contains(code)) {
-            return new NotServed(
-                    Meaning.UNAVAILABLE,
+            return new KeyProviderException(
+                    Kind.UNAVAILABLE,
                     what + ": AWS does not accept the credentials (" + code + "): renew them");
         }
         switch (code) {
             case "NotFoundException":
-                return new NotServed(
-                        Meaning.DENIED,
+                return new KeyProviderException(
+                        Kind.DENIED,
                         what
                                 + ": there is no such key: correct strongbox.keys.TOPIC or "
                                 + "strongbox.aws.endpoint");
@@ -211,10 +212,10 @@ final class AwsKms implements Custodian {
                 return unusable(code, text, what, arn);
             case "InvalidCiphertextException":
             case "IncorrectKeyException":
-                return notIts(what);
+                return wrongKeyError(what);
             default:
-                return new NotServed(
-                        Meaning.DENIED,
+                return new KeyProviderException(
+                        Kind.DENIED,
                         what
                                 + ": KMS refuses the request ("
                                 + code
@@ -223,26 +224,29 @@ final class AwsKms implements Custodian {
     }
 
     /** For a key in a custom key store, KMS reports any failure as an invalid key state. */
-    private static NotServed unusable(String code, String text, String what, String arn) {
+    private static KeyProviderException unusable(
+            String code, String text, String what, String arn) {
         // The AWS CLI's default region may differ.
-        String thatKey = String.format("--region %s --key-id %s", arn.split(":")[3], arn);
+        String keyOptions = String.format("--region %s --key-id %s", arn.split(":")[3], arn);
         if (text.contains("deletion")) {
-            return new NotServed(
-                    Meaning.DISABLED,
-                    what + ": the key is pending deletion: aws kms cancel-key-deletion " + thatKey);
+            return new KeyProviderException(
+                    Kind.DISABLED,
+                    what
+                            + ": the key is pending deletion: aws kms cancel-key-deletion "
+                            + keyOptions);
         }
         if (code.equals("DisabledException")) {
-            return new NotServed(
-                    Meaning.DISABLED,
-                    what + ": the key is disabled: aws kms enable-key " + thatKey);
+            return new KeyProviderException(
+                    Kind.DISABLED,
+                    what + ": the key is disabled: aws kms enable-key " + keyOptions);
         }
         if (text.contains("not enabled") || text.contains("disabled")) {
-            return new NotServed(
-                    Meaning.DISABLED,
+            return new KeyProviderException(
+                    Kind.DISABLED,
                     what + ": the key is disabled in its key store: enable it there");
         }
-        return new NotServed(
-                Meaning.UNAVAILABLE,
+        return new KeyProviderException(
+                Kind.UNAVAILABLE,
                 what + ": KMS cannot use the key now: check its state and its custom key store");
     }
 }

@@ -19,10 +19,10 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.WrappedKey;
 
 /** Tests KMS requests and the handling of responses, with a server on the loopback interface. */
@@ -31,7 +31,7 @@ class AwsKmsTest {
     private static final byte[] KEY = new byte[DataKey.LENGTH];
 
     private HttpServer server;
-    private Custodian kms;
+    private KeyProvider kms;
     private int status;
     private String answer;
     private String lastRequest;
@@ -53,7 +53,7 @@ class AwsKmsTest {
         server.createContext("/", this::serve);
         server.start();
         String address = "http://127.0.0.1:" + server.getAddress().getPort();
-        kms = new AwsKmsProvider().custodian(Map.of("strongbox.aws.endpoint", address), true);
+        kms = new AwsKmsFactory().create(Map.of("strongbox.aws.endpoint", address), true);
     }
 
     @AfterEach
@@ -82,7 +82,7 @@ class AwsKmsTest {
     }
 
     @Test
-    void sendsKeyIdAndEncryptionContextToKms() throws NotServed {
+    void sendsKeyIdAndEncryptionContextToKms() throws KeyProviderException {
         String plain = Base64.getEncoder().encodeToString(KEY);
         answers(
                 200,
@@ -104,8 +104,9 @@ class AwsKmsTest {
         answers(400, "{'__type':'ValidationException'}");
         for (int length : new int[] {6144, 6145}) {
             WrappedKey key = new WrappedKey("production", "orders", ARN, "", new byte[length]);
-            NotServed failure = assertThrows(NotServed.class, () -> kms.unwrap(key));
-            assertEquals(length > 6144 ? Meaning.DAMAGED : Meaning.DENIED, failure.meaning);
+            KeyProviderException failure =
+                    assertThrows(KeyProviderException.class, () -> kms.unwrap(key));
+            assertEquals(length > 6144 ? Kind.DAMAGED : Kind.DENIED, failure.kind);
         }
     }
 
@@ -138,10 +139,11 @@ class AwsKmsTest {
         "400, IncorrectKeyException, '', DAMAGED, was wrapped for another key",
     })
     void distinguishesKmsRefusalsFromOutages(
-            int status, String code, String message, Meaning meaning, String why) {
+            int status, String code, String message, Kind kind, String why) {
         answers(status, String.format("{'__type':'%s','message':'%s'}", code, message));
-        NotServed error = assertThrows(NotServed.class, () -> kms.unwrap(wrapped()));
-        assertEquals(meaning, error.meaning, error.getMessage());
+        KeyProviderException error =
+                assertThrows(KeyProviderException.class, () -> kms.unwrap(wrapped()));
+        assertEquals(kind, error.kind, error.getMessage());
         assertTrue(error.getMessage().startsWith("kms:Decrypt with " + ARN));
         assertTrue(error.getMessage().contains(why), error.getMessage());
     }
@@ -150,21 +152,24 @@ class AwsKmsTest {
     void responseForAnotherKeyIsDeniedAndAMalformedOneIsAnOutage() {
         answers(200, "{'KeyId':'" + ARN + "0','Plaintext':'AA=='}");
         assertEquals(
-                Meaning.DENIED, assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
+                Kind.DENIED,
+                assertThrows(KeyProviderException.class, () -> kms.unwrap(wrapped())).kind);
         answers(200, "{'KeyId':'" + ARN + "','Plaintext':'AA==','CiphertextBlob':'AA=='}");
         assertEquals(
-                Meaning.UNAVAILABLE,
-                assertThrows(NotServed.class, () -> kms.newKey(ARN, "production", "orders"))
-                        .meaning);
+                Kind.UNAVAILABLE,
+                assertThrows(
+                                KeyProviderException.class,
+                                () -> kms.newKey(ARN, "production", "orders"))
+                        .kind);
         for (String invalidBody : new String[] {"{}", "<html>", ""}) {
             answers(200, invalidBody);
             assertEquals(
-                    Meaning.UNAVAILABLE,
-                    assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
+                    Kind.UNAVAILABLE,
+                    assertThrows(KeyProviderException.class, () -> kms.unwrap(wrapped())).kind);
         }
         stop();
         assertEquals(
-                Meaning.UNAVAILABLE,
-                assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
+                Kind.UNAVAILABLE,
+                assertThrows(KeyProviderException.class, () -> kms.unwrap(wrapped())).kind);
     }
 }

@@ -18,10 +18,10 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import software.amazon.awssdk.regions.Region;
 import software.amazon.awssdk.services.kms.KmsClient;
-import strongbox.messages.custody.Custodian;
 import strongbox.messages.custody.DataKey;
-import strongbox.messages.custody.NotServed;
-import strongbox.messages.custody.NotServed.Meaning;
+import strongbox.messages.custody.KeyProvider;
+import strongbox.messages.custody.KeyProviderException;
+import strongbox.messages.custody.KeyProviderException.Kind;
 import strongbox.messages.custody.WrappedKey;
 
 /** Tests against moto's KMS, from the clone's {@code .venv}. */
@@ -69,18 +69,19 @@ class MotoTest {
     }
 
     @Test
-    void wrappedKeyIsBoundToItsTopic() throws NotServed {
+    void wrappedKeyIsBoundToItsTopic() throws KeyProviderException {
         try (KmsClient admin =
                 KmsClient.builder().region(Region.EU_CENTRAL_1).endpointOverride(address).build()) {
             String arn = admin.createKey().keyMetadata().arn();
-            Custodian kms =
-                    new AwsKmsProvider()
-                            .custodian(Map.of("strongbox.aws.endpoint", address.toString()), true);
+            KeyProvider kms =
+                    new AwsKmsFactory()
+                            .create(Map.of("strongbox.aws.endpoint", address.toString()), true);
             DataKey key = kms.newKey(arn, "production", "orders");
             assertArrayEquals(key.open, kms.unwrap(wrapped(arn, key, "orders")));
             WrappedKey moved = wrapped(arn, key, "invoices");
-            NotServed answer = assertThrows(NotServed.class, () -> kms.unwrap(moved));
-            assertEquals(Meaning.DAMAGED, answer.meaning);
+            KeyProviderException answer =
+                    assertThrows(KeyProviderException.class, () -> kms.unwrap(moved));
+            assertEquals(Kind.DAMAGED, answer.kind);
         }
     }
 

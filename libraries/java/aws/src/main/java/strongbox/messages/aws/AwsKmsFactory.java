@@ -2,10 +2,10 @@ package strongbox.messages.aws;
 
 import java.net.URI;
 import java.util.Map;
-import strongbox.messages.custody.Custodian;
+import strongbox.messages.custody.KeyProvider;
 
 /** Creates the {@code aws-kms} key provider, with an optional custom endpoint. */
-public final class AwsKmsProvider implements Custodian.Provider {
+public final class AwsKmsFactory implements KeyProvider.Factory {
     private static final String ENDPOINT = "strongbox.aws.endpoint";
 
     @Override
@@ -14,7 +14,7 @@ public final class AwsKmsProvider implements Custodian.Provider {
     }
 
     @Override
-    public Custodian custodian(Map<String, String> settings, boolean reading) {
+    public KeyProvider create(Map<String, String> settings, boolean reading) {
         String endpoint = settings.get(ENDPOINT);
         return new AwsKms(endpoint == null ? null : URI.create(endpoint));
     }

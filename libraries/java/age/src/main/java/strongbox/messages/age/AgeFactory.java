@@ -11,11 +11,11 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.common.config.ConfigException;
-import strongbox.messages.custody.Custodian;
+import strongbox.messages.custody.KeyProvider;
 import strongbox.messages.custody.SecretFile;
 
 /** Creates the {@code age} key provider from a writer's recipients or a reader's identities. */
-public final class AgeProvider implements Custodian.Provider {
+public final class AgeFactory implements KeyProvider.Factory {
     private static final String RECIPIENTS = "strongbox.age.recipients.";
     private static final String IDENTITY_FILE = "strongbox.age.identity.file";
 
@@ -25,7 +25,7 @@ public final class AgeProvider implements Custodian.Provider {
     }
 
     @Override
-    public Custodian custodian(Map<String, String> settings, boolean reading) {
+    public KeyProvider create(Map<String, String> settings, boolean reading) {
         if (!AgeFile.isSupported()) {
             throw new ConfigException(AgeFile.UNSUPPORTED_JVM);
         }

@@ -6,14 +6,14 @@ import java.util.concurrent.TimeUnit;
  * Thrown when a key service returns no data key. The message is one line that says what to do, and
  * never quotes the service.
  */
-public final class NotServed extends Exception {
+public final class KeyProviderException extends Exception {
     private static final long PROPAGATION_TIME = TimeUnit.MINUTES.toNanos(5);
     // A consumer that waits for 5 minutes, Kafka's max.poll.interval.ms, leaves its group.
     private static final long WITHIN_POLL_INTERVAL = TimeUnit.MINUTES.toNanos(3);
     private static final long FOREVER = Long.MAX_VALUE;
 
     /** The kind of failure, which decides how long readers wait and writers continue. */
-    public enum Meaning {
+    public enum Kind {
         /** The service did not answer, is temporarily unavailable, or accepts no credentials. */
         UNAVAILABLE(FOREVER, FOREVER),
         /**
@@ -31,21 +31,21 @@ public final class NotServed extends Exception {
         DAMAGED(0, 0);
 
         /** How many nanoseconds the failure must persist before a reader refuses the record. */
-        public final long readerWaits;
+        public final long readerWaitNs;
 
         /** How many nanoseconds the failure must persist before a writer ends its session. */
-        public final long writerGoesOn;
+        public final long writerGraceNs;
 
-        Meaning(long readerWaits, long writerGoesOn) {
-            this.readerWaits = readerWaits;
-            this.writerGoesOn = writerGoesOn;
+        Kind(long readerWaitNs, long writerGraceNs) {
+            this.readerWaitNs = readerWaitNs;
+            this.writerGraceNs = writerGraceNs;
         }
     }
 
-    public final Meaning meaning;
+    public final Kind kind;
 
-    public NotServed(Meaning meaning, String message) {
+    public KeyProviderException(Kind kind, String message) {
         super(message, null, false, false);
-        this.meaning = meaning;
+        this.kind = kind;
     }
 }
