@@ -40,8 +40,8 @@ class AuditLines {
 
     public static void main(String[] arguments) throws Exception {
         Path folder = Files.createDirectories(Files.createTempDirectory("records").resolve("kafka/audit"));
-        var rights = new strongbox.Rights();
-        rights.configure(Map.of(
+        var authorizer = new strongbox.Rights();
+        authorizer.configure(Map.of(
                 "strongbox.uses", folder.resolveSibling("uses").toString(), "strongbox.refuses", "false",
                 "strongbox.audit", folder.toString(), "strongbox.audit.host", "kafka-1.payments.example.com",
                 "strongbox.audit.period.s", String.valueOf(PERIOD_S), "strongbox.audit.describes", "false",
@@ -50,8 +50,8 @@ class AuditLines {
         while (System.currentTimeMillis() < ends) {
             for (int number = 0; number < 200; number++) {
                 Random topics = new Random(number);
-                ask(rights, number, ApiKeys.FETCH, AclOperation.READ, topics, 7);
-                ask(rights, number, ApiKeys.PRODUCE, AclOperation.WRITE, topics, 3);
+                authorize(authorizer, number, ApiKeys.FETCH, AclOperation.READ, topics, 7);
+                authorize(authorizer, number, ApiKeys.PRODUCE, AclOperation.WRITE, topics, 3);
             }
             Thread.sleep(100);
         }
@@ -67,33 +67,33 @@ class AuditLines {
             }
         }
         long[] most = on.values().stream().max(Comparator.comparing(sum -> sum[0])).orElseThrow();
-        System.out.println(first[0] + " " + first[1] + " " + most[0] + " " + most[1] + " " + nanoseconds(rights, 7)
-                + " " + nanoseconds(rights, 1));
+        System.out.println(first[0] + " " + first[1] + " " + most[0] + " " + most[1] + " " + nanoseconds(authorizer, 7)
+                + " " + nanoseconds(authorizer, 1));
         System.exit(0);
     }
 
     /** Returns the CPU time per topic, in the best of five rounds. */
-    private static long nanoseconds(strongbox.Rights rights, int topics) throws Exception {
+    private static long nanoseconds(strongbox.Rights authorizer, int topics) throws Exception {
         var bean = java.lang.management.ManagementFactory.getThreadMXBean();
-        List<List<Action>> asked = new ArrayList<>();
+        List<List<Action>> requests = new ArrayList<>();
         for (int number = 0; number < 200; number++) {
-            asked.add(actions(AclOperation.READ, new Random(number), topics));
+            requests.add(actions(AclOperation.READ, new Random(number), topics));
         }
-        long took = Long.MAX_VALUE;
+        long fastest = Long.MAX_VALUE;
         for (int round = 0; round < 5; round++) {
             long began = bean.getCurrentThreadCpuTime();
             for (int at = 0; at < 200_000; at++) {
-                rights.authorize(new Client(at % 200, ApiKeys.FETCH.id), asked.get(at % 200));
+                authorizer.authorize(new Client(at % 200, ApiKeys.FETCH.id), requests.get(at % 200));
             }
-            took = Math.min(took, (bean.getCurrentThreadCpuTime() - began) / 200_000 / topics);
+            fastest = Math.min(fastest, (bean.getCurrentThreadCpuTime() - began) / 200_000 / topics);
         }
-        return took;
+        return fastest;
     }
 
-    private static void ask(
-            strongbox.Rights rights, int client, ApiKeys request, AclOperation operation, Random topics, int count)
+    private static void authorize(
+            strongbox.Rights authorizer, int client, ApiKeys request, AclOperation operation, Random topics, int count)
             throws Exception {
-        rights.authorize(new Client(client, request.id), actions(operation, topics, count));
+        authorizer.authorize(new Client(client, request.id), actions(operation, topics, count));
     }
 
     private static List<Action> actions(AclOperation operation, Random topics, int count) {

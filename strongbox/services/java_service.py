@@ -54,7 +54,7 @@ def store_type(store: StoreFilePaths) -> str:
 
 @dataclass(frozen=True)
 class AuditOptions:
-    """The options of the audit log that `AuditRole.java` writes on Kafka's servers.
+    """The options of the audit log that `AuditLog.java` writes on Kafka's servers.
 
     :param period_s: the interval after which repeated events are reported with their count.
     :param describes: also log requests that only describe, such as for metadata.

@@ -53,7 +53,7 @@ class RedactedLogConfig:
         return f"{self.directory}/launch"
 
     @property
-    def prove(self) -> str:
+    def check_command(self) -> str:
         """The ExecStartPost command that fails if the process just started does not redact its log.
 
         The path of its log4j.properties must follow.

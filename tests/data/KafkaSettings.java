@@ -8,7 +8,7 @@ import org.apache.kafka.connect.runtime.distributed.Crypto;
 import org.apache.kafka.connect.runtime.distributed.DistributedConfig;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
-/** Prints what Kafka takes for the settings of a broker, worker or topic, their defaults, or whether it takes its input. */
+/** Prints what Kafka accepts for the settings of a broker, worker or topic, their defaults, or whether it accepts its input. */
 class KafkaSettings {
   public static void main(String[] arguments) throws Exception {
     ConfigDef known = switch (arguments[0]) {
@@ -33,7 +33,7 @@ class KafkaSettings {
     var input = new BufferedReader(new InputStreamReader(System.in));
     for (String line; (line = input.readLine()) != null; ) {
       String[] item = line.split("=", 2);
-      System.out.println(takes(keys.get(item[0]), item[1]) ? "taken" : "refused");
+      System.out.println(accepts(keys.get(item[0]), item[1]) ? "taken" : "refused");
     }
   }
 
@@ -43,7 +43,7 @@ class KafkaSettings {
     return (ConfigDef) method.invoke(null, Crypto.SYSTEM);
   }
 
-  private static boolean takes(ConfigDef.ConfigKey key, String text) {
+  private static boolean accepts(ConfigDef.ConfigKey key, String text) {
     try {
       Object value = ConfigDef.parseType(key.name, text, key.type);
       if (key.validator != null) key.validator.ensureValid(key.name, value);
@@ -58,7 +58,7 @@ class KafkaSettings {
     if (allowed.contains("0.10.0-IV0")) return "version";
     if (allowed.startsWith("(case insensitive)")) return "word";
     String type = key.type.name().toLowerCase();
-    return type.equals("list") && !takes(key, "") ? "filled-list" : type;
+    return type.equals("list") && !accepts(key, "") ? "filled-list" : type;
   }
 
   /** Single values, and ranges as 1..9. */

@@ -3,7 +3,7 @@ import org.apache.kafka.common.message.MetadataRequestData;
 import org.apache.kafka.common.message.RequestHeaderData;
 import org.apache.kafka.common.protocol.ByteBufferAccessor;
 
-/** Tells for each number what is said of a request with so many unknown fields, and with so many topics. */
+/** Prints, for each number, the result of parsing a request with so many unknown fields, and with so many topics. */
 public class LongRequests {
     public static void main(String[] numbers) {
         for (String number : numbers) {

@@ -27,10 +27,10 @@ class Mirror {
     }
     new ProducerConfig(producer).values().forEach((name, value) -> print("producer." + name, value));
     worker.values().forEach((name, value) -> print("worker." + name, value));
-    var copies = new MirrorSourceConfig(all.connectorBaseConfig(direction, MirrorSourceConnector.class));
-    copies.values().forEach((name, value) -> print("copies." + name, value));
+    var source = new MirrorSourceConfig(all.connectorBaseConfig(direction, MirrorSourceConnector.class));
+    source.values().forEach((name, value) -> print("copies." + name, value));
     var groups = new MirrorCheckpointConfig(all.connectorBaseConfig(direction, MirrorCheckpointConnector.class));
-    var policy = (ReplicationPolicy) invoke(copies, "replicationPolicy");
+    var policy = (ReplicationPolicy) invoke(source, "replicationPolicy");
     for (int at = 3; at < words.length; at += 2) {
       String name = words[at + 1];
       print(name, words[at].equals("group") ? ((GroupFilter) invoke(groups, "groupFilter")).shouldReplicateGroup(name)

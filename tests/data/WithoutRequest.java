@@ -24,7 +24,7 @@ import org.apache.kafka.server.authorizer.Authorizer;
 public final class WithoutRequest {
     public static void main(String[] principals) {
         var resource = literal(ResourceType.TRANSACTIONAL_ID, "strongbox-encrypted:cards");
-        var context = answering(AuthorizableRequestContext.class, (int) ApiKeys.PRODUCE.id);
+        var context = stub(AuthorizableRequestContext.class, (int) ApiKeys.PRODUCE.id);
         List<Action> writes =
                 Stream.of("cards", "receipts")
                         .map(topic -> literal(ResourceType.TOPIC, topic))
@@ -34,7 +34,7 @@ public final class WithoutRequest {
         for (String principal : principals) {
             var entry =
                     new AccessControlEntry(principal, "*", AclOperation.WRITE, AclPermissionType.DENY);
-            var acls = answering(Authorizer.class, List.of(new AclBinding(resource, entry)));
+            var acls = stub(Authorizer.class, List.of(new AclBinding(resource, entry)));
             var filter = new PlaintextFilter(new EncryptedTopics(acls));
             System.out.println(filter.apply(context, writes, allowed, (topic, cause) -> {}));
         }
@@ -45,7 +45,7 @@ public final class WithoutRequest {
         return new ResourcePattern(type, name, PatternType.LITERAL);
     }
 
-    private static <T> T answering(Class<T> type, Object answer) {
+    private static <T> T stub(Class<T> type, Object answer) {
         Class<?>[] types = {type};
         return type.cast(
                 Proxy.newProxyInstance(type.getClassLoader(), types, (it, method, given) -> answer));

@@ -18,7 +18,7 @@ from tests.support.local.access import libs, ours
 from tests.support.local.software import compiled, jars
 
 __all__ = ["libs", "ours"]
-PROGRAM = Path(__file__).parents[1] / "data/GroupsBehind.java"
+PROGRAM = Path(__file__).parents[1] / "data/ConsumerLag.java"
 
 
 def test_failed_lag_query_is_exported_and_logged_once(ours, tmp_path):

@@ -69,7 +69,7 @@ def test_group_offsets_are_not_translated_with_offset_syncs_of_a_lost_cluster(li
     def positions(notes, *read):
         """Return the target offsets to which MirrorMaker translates the source offsets *read*."""
         result = subprocess.run(
-            [*JAVA, "-cp", f"{libs}/*", DATA / "MirroredGroups.java", "orders", *map(str, read)],
+            [*JAVA, "-cp", f"{libs}/*", DATA / "TranslateOffsets.java", "orders", *map(str, read)],
             input="".join(f"{key.hex()} {value.hex()}\n" for key, value in notes),
             capture_output=True, text=True, check=True,
         )  # fmt: skip

@@ -33,7 +33,7 @@ final class BackgroundTask {
     private volatile long lastSuccessNs = System.nanoTime();
     private long lastPublishedNs;
     private String error = "";
-    private boolean hasFailedForGood;
+    private boolean hasFailedPermanently;
 
     private BackgroundTask(String name) {
         this.name = name;
@@ -85,7 +85,7 @@ final class BackgroundTask {
     }
 
     synchronized void recordSuccess() {
-        if (hasFailedForGood) {
+        if (hasFailedPermanently) {
             return;
         }
         lastSuccessNs = System.nanoTime();
@@ -97,7 +97,7 @@ final class BackgroundTask {
 
     /** Records an error that the next attempt may not have. */
     synchronized void recordError(String cause) {
-        if (!hasFailedForGood && !cause.equals(error)) {
+        if (!hasFailedPermanently && !cause.equals(error)) {
             error = cause;
             publish();
         }
@@ -105,7 +105,7 @@ final class BackgroundTask {
 
     /** Records a failure that lasts until the process is restarted. */
     synchronized void recordFailure(String cause) {
-        hasFailedForGood = true;
+        hasFailedPermanently = true;
         error = cause;
         publish();
     }
@@ -118,7 +118,7 @@ final class BackgroundTask {
         }
         String line =
                 TimeUnit.NANOSECONDS.toSeconds(lastSuccessNs)
-                        + (hasFailedForGood ? " failed " : " running ")
+                        + (hasFailedPermanently ? " failed " : " running ")
                         + error.replaceAll("\\p{Cntrl}", " ");
         try {
             Path written = Files.writeString(Path.of(folder, "new-task-" + name), line + "\n");

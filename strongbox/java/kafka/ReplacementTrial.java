@@ -29,7 +29,7 @@ public final class ReplacementTrial {
         }
         ClassLoader apache =
                 new URLClassLoader(jars.toArray(URL[]::new), ClassLoader.getPlatformClassLoader());
-        boolean fit = true;
+        boolean isCompatible = true;
         for (Start.Replacement replacement : Start.listReplacements()) {
             try {
                 tryReplacement(replacement, apache);
@@ -39,10 +39,10 @@ public final class ReplacementTrial {
                                 + (error instanceof IllegalStateException ? error.getMessage() : error)
                                 + "): add \"" + replacement.name() + "\" to kafka_apache_classes."
                                 + " See `strongbox help upgrade-kafka`");
-                fit = false;
+                isCompatible = false;
             }
         }
-        System.exit(fit ? 0 : 1);
+        System.exit(isCompatible ? 0 : 1);
     }
 
     private static void tryReplacement(Start.Replacement replacement, ClassLoader apache)

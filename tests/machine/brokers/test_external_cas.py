@@ -207,7 +207,7 @@ def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any
     path = tmp_path_factory.mktemp("list") / "applications"
     key = private_keys.generate_private_key(KeyType.EC_P256)
     with subprocess.Popen(
-        [*JAVA, "-cp", ours.classpath, "tests/data/WhoIs.java", path],
+        [*JAVA, "-cp", ours.classpath, "tests/data/MapPrincipals.java", path],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
     ) as java:  # fmt: skip
 

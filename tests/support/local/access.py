@@ -185,8 +185,8 @@ class Java:
 
 @contextmanager
 def _recorder(ours: Ours, folder: Path, most: int) -> Iterator[subprocess.Popen[str]]:
-    """Run `tests/data/Recorded.java`, which writes audit events for the requests on its stdin."""
-    program = Path(__file__).parents[2] / "data/Recorded.java"
+    """Run AuditRequests.java, which writes audit events for the requests on its stdin."""
+    program = Path(__file__).parents[2] / "data/AuditRequests.java"
     folder.mkdir(parents=True, exist_ok=True)
     with subprocess.Popen(
         [*JAVA, "-cp", ours.classpath, program, folder, str(most)],

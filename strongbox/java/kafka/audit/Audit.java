@@ -216,18 +216,9 @@ final class Audit {
 
     /** Logs that an authorized batch for an encrypted topic was refused. */
     void logRefusedBatch(AuthorizableRequestContext context, String topic, String cause) {
-        var event =
-                new AccessEvent(
-                        context.principal().getName(),
-                        context.listenerName(),
-                        context.clientAddress().getHostAddress(),
-                        UsageTracker.truncate(context.clientId()),
-                        "",
-                        ApiKeys.PRODUCE.name,
-                        "WRITE",
-                        "TOPIC",
-                        UsageTracker.truncate(topic),
-                        false);
+        AccessEvent event =
+                describeRequest(context, ApiKeys.PRODUCE, "WRITE", false)
+                        .withResource("TOPIC", UsageTracker.truncate(topic));
         log.record(List.of(event, event.withResource("REFUSAL", cause)));
     }
 
@@ -251,23 +242,28 @@ final class Audit {
                             + name
                             + " from "
                             + entry.host();
-            for (String[] resource :
-                    new String[][] {{"ACL", description}, {pattern.resourceType().name(), name}}) {
-                events.add(
-                        new AccessEvent(
-                                context.principal().getName(),
-                                context.listenerName(),
-                                context.clientAddress().getHostAddress(),
-                                UsageTracker.truncate(context.clientId()),
-                                "",
-                                ApiKeys.forId(context.requestType()).name,
-                                "ALTER",
-                                resource[0],
-                                resource[1],
-                                allowed));
-            }
+            ApiKeys api = ApiKeys.forId(context.requestType());
+            AccessEvent event = describeRequest(context, api, "ALTER", allowed);
+            events.add(event.withResource("ACL", description));
+            events.add(event.withResource(pattern.resourceType().name(), name));
         }
         log.record(List.copyOf(events));
+    }
+
+    /** Returns the event of a request, as yet without a resource. */
+    private static AccessEvent describeRequest(
+            AuthorizableRequestContext context, ApiKeys api, String operation, boolean allowed) {
+        return new AccessEvent(
+                context.principal().getName(),
+                context.listenerName(),
+                context.clientAddress().getHostAddress(),
+                UsageTracker.truncate(context.clientId()),
+                "",
+                api.name,
+                operation,
+                "",
+                "",
+                allowed);
     }
 
     void close() {

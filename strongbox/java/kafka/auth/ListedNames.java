@@ -36,8 +36,8 @@ import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuild
  * truststore may have other CAs for a while, which sign the same subjects for other clients.
  */
 public final class ListedNames extends DefaultKafkaPrincipalBuilder implements Configurable {
-    private final Map<String, String> namesBySubject = new HashMap<>();
-    // The names of the certificates whose chains were verified since the list last changed.
+    private final Map<String, String> principalsBySubject = new HashMap<>();
+    // The principals of the certificates whose chains were verified since the list last changed.
     private final Map<Certificate, String> verified = new HashMap<>();
     private Path listFile;
     private FileTime loadedModified;
@@ -105,7 +105,7 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
     private String authenticate(String listener, X509Certificate... chain)
             throws GeneralSecurityException {
         String subject = ClientCertificate.formatSubject(chain[0]);
-        String name = namesBySubject.get(subject);
+        String name = principalsBySubject.get(subject);
         if (name == null) {
             throw new CertificateException("not among the applications of " + listener + ": "
                 + subject.replaceAll("\\p{Cntrl}", "?"));
@@ -125,13 +125,13 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
     }
 
     private void reloadList(String listener) throws GeneralSecurityException, IOException {
-        namesBySubject.clear();
+        principalsBySubject.clear();
         verified.clear();
         issuers = KeyStore.getInstance(KeyStore.getDefaultType());
         issuers.load(null, null);
         for (String[] fields : readEntries(listFile, listener)) {
             if (fields.length == 3) {
-                namesBySubject.put(fields[2], fields[1]);
+                principalsBySubject.put(fields[2], fields[1]);
             } else {
                 issuers.setCertificateEntry(
                         String.valueOf(issuers.size()), decodeCertificate(fields[1]));

@@ -69,7 +69,8 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
             if (token != cachedToken || !modified.equals(loadedModified)) {
                 cachedToken = null;
                 cachedPrincipal =
-                        new KafkaPrincipal(KafkaPrincipal.USER_TYPE, resolveName(context, token));
+                        new KafkaPrincipal(
+                                KafkaPrincipal.USER_TYPE, resolvePrincipal(context, token));
                 loadedModified = modified;
                 cachedToken = token;
             }
@@ -79,7 +80,7 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
         }
     }
 
-    private String resolveName(AuthenticationContext context, OAuthBearerToken token)
+    private String resolvePrincipal(AuthenticationContext context, OAuthBearerToken token)
             throws IOException, JoseException {
         byte[] body = Base64.getUrlDecoder().decode(token.value().split("\\.")[1]);
         Map<String, Object> claims = JsonUtil.parseJson(new String(body, StandardCharsets.UTF_8));

@@ -518,7 +518,7 @@ public class RenewedTls implements SslEngineFactory {
                     && !keystoreName(next).equals(keystoreName())) {
                 throw new CertificateException("the keystore's file has another name");
             }
-            checkSameNames(keystore(), altered.keystore());
+            checkSubjectAndSans(keystore(), altered.keystore());
             validateStores(altered.keystore(), truststore(), password);
         }
         if (namesOtherStore(next, "ssl.truststore.location")) {
@@ -533,7 +533,7 @@ public class RenewedTls implements SslEngineFactory {
     }
 
     /** The messages have no names, as Kafka may return them before it authorizes the request. */
-    private static void checkSameNames(KeyStore current, KeyStore next)
+    private static void checkSubjectAndSans(KeyStore current, KeyStore next)
             throws GeneralSecurityException {
         var before = (X509Certificate) current.getCertificate(current.aliases().nextElement());
         var after = (X509Certificate) next.getCertificate(next.aliases().nextElement());

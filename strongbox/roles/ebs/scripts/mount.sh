@@ -17,8 +17,8 @@ if source=$(findmnt -rno SOURCE --mountpoint "$target"); then
   [ "$source" != "/dev/$name" ] || exit 0
   fail "$source is mounted there already"
 fi
-has=$(blkid -p -o value -s TYPE "/dev/$name") || fail "/dev/$name has no file system"
-[ "$has" = "$type" ] || fail "/dev/$name has $has, expected $type"
+actual=$(blkid -p -o value -s TYPE "/dev/$name") || fail "/dev/$name has no file system"
+[ "$actual" = "$type" ] || fail "/dev/$name has $actual, expected $type"
 # A file system that strongbox did not create, as on an unencrypted volume, has another UUID.
 if [ -n "$uuid" ] && grep -qsxF "$target" "$root/etc/strongbox/ebs-unmounted.$old" &&
   [ "$(blkid -p -o value -s UUID "/dev/$name")" != "$uuid" ]

@@ -8,8 +8,8 @@ for unit in $units; do ! systemctl is-active --quiet "$unit" || fail "$unit is r
 source=$(findmnt -rno SOURCE --mountpoint "$target") || exit 0
 name=${source#/dev/}
 [ -e "$root/sys/block/$name/device/serial" ] || fail "$source is not an NVMe disk"
-has=$(tr -d '[:space:]' <"$root/sys/block/$name/device/serial")
-[ "$has" = "$serial" ] || fail "$source has the serial $has, expected $serial"
+actual=$(tr -d '[:space:]' <"$root/sys/block/$name/device/serial")
+[ "$actual" = "$serial" ] || fail "$source has the serial $actual, expected $serial"
 # For mount.sh: unlike the volume's tags, this proves that its data is this host's.
 echo "$target" >"$root/etc/strongbox/ebs-unmounted.$serial"
 sync -f "$root/etc/strongbox"

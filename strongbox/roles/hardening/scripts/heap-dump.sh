@@ -9,10 +9,10 @@ remover=/etc/systemd/system/strongbox-heap-dump
 die() { printf '%s\n' "$(uname -n): $1" >&2; exit 1; }
 # give_up STATUS MESSAGE
 give_up() {
-    said=$(tail -n 1 "$folder/log" 2>/dev/null) || :
+    last_output=$(tail -n 1 "$folder/log" 2>/dev/null) || :
     rm -rf "$folder"
     [ "$1" != 124 ] || die "copying the memory of $unit took more than $minutes minutes: raise hardening_heap_dump_minutes"
-    die "$2${said:+ (last output: $said)}"
+    die "$2${last_output:+ (last output: $last_output)}"
 }
 
 # A host has one timer, which must not forget the dump of another service.

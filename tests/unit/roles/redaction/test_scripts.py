@@ -68,7 +68,7 @@ def test_the_newest_crash_reports_are_kept(logs):
     assert kept == {f"{kind}_pid{n}.log" for kind in ("hs_err", "replay") for n in range(20, 30)}
 
 
-def prove(logs, pid, path=os.environ["PATH"], script=SCRIPTS / "prove.sh"):
+def check_redaction(logs, pid, path=os.environ["PATH"], script=SCRIPTS / "check-redaction.sh"):
     return subprocess.Popen(
         ["sh", str(script), DIGEST, str(logs.parent / "log4j.properties")],
         env=os.environ | {"RUNTIME_DIRECTORY": str(logs.parent / "run"), "MAINPID": str(pid),
@@ -90,7 +90,7 @@ def test_start_waits_until_every_appender_confirms_redaction(logs):
     record = logs.parent / "run/started-with"
     before = f"config {DIGEST}\nappender-file {DIGEST}\nappender-authorizer {'4' * 64}\n"
     record.write_text(before)
-    waiting = prove(logs, os.getpid())
+    waiting = check_redaction(logs, os.getpid())
     with pytest.raises(subprocess.TimeoutExpired):
         waiting.wait(0.5)
     assert record.read_text() == before
@@ -105,7 +105,7 @@ def test_a_service_without_any_appender_is_refused(logs, text):
     (logs.parent / "run/started-with").write_text(f"config {DIGEST}\n")
     if text is not None:
         (logs.parent / "log4j.properties").write_text(text)
-    assert prove(logs, os.getpid()).wait(HANGS_S) == 1
+    assert check_redaction(logs, os.getpid()).wait(HANGS_S) == 1
 
 
 @pytest.mark.parametrize(
@@ -123,11 +123,11 @@ def test_an_appender_that_does_not_redact_is_refused_without_waiting(logs, log4j
     config = logs.parent / "log4j.properties"
     (logs.parent / "run/started-with").write_text(f"appender-a {DIGEST}\nappender-b {DIGEST}\n")
     config.write_text(f"{log.appender('a', '/x')}\n{log.appender('b', '/y')}\n")
-    assert prove(logs, os.getpid(), script=script).wait(HANGS_S) == 0
+    assert check_redaction(logs, os.getpid(), script=script).wait(HANGS_S) == 0
 
     (logs.parent / "run/started-with").write_text(f"appender-a {DIGEST}\n")
     config.write_text(f"{log.appender('a', '/x')}\n{log.appender('b', '/y').replace(ours, plain)}")
-    output = prove(logs, os.getpid(), script=script).communicate(timeout=HANGS_S)[1]
+    output = check_redaction(logs, os.getpid(), script=script).communicate(timeout=HANGS_S)[1]
     assert f"the appender b in {config} does not redact" in output
 
 
@@ -142,7 +142,9 @@ def test_start_failure_names_a_full_disk(logs):
     (logs.parent / "run/started-with").touch()
     service = subprocess.Popen(["true"])
     service.wait()
-    output = prove(logs, service.pid, path=f"{logs.parent}:/usr/bin:/bin").communicate()[1]
+    output = check_redaction(logs, service.pid, path=f"{logs.parent}:/usr/bin:/bin").communicate()[
+        1
+    ]
     assert output.endswith("redacts its log: /srv is full, see `strongbox help operations`\n")
 
 
@@ -158,7 +160,7 @@ def _minds_the_end(pid):
 def test_start_fails_if_the_service_exits_or_times_out_before_confirming(logs, ended):
     (logs.parent / "run/started-with").write_text(f"config {DIGEST}\n")
     service = subprocess.Popen(["sleep", "600"])
-    waiting = prove(logs, service.pid)
+    waiting = check_redaction(logs, service.pid)
     if ended:
         service.kill()
         service.wait()

@@ -16,23 +16,22 @@ import org.apache.kafka.server.authorizer.Action;
 import org.apache.kafka.server.authorizer.AuthorizableRequestContext;
 
 /**
- * Has requests recorded as a broker does that refuses none, in a folder and up to a number of bytes. Each
- * line of standard input has who asks, by which client id, Kafka's names for the request and for the
- * right that it takes, and topics.
+ * Writes the audit log of a broker that enforces no ACLs: FOLDER MAX_BYTES. Each line of standard input
+ * is a request: PRINCIPAL CLIENT_ID API OPERATION TOPIC...
  */
-class Recorded {
-    record Context(String who, String clientId, int requestType) implements AuthorizableRequestContext {
+class AuditRequests {
+    record Context(String user, String clientId, int requestType) implements AuthorizableRequestContext {
         public String listenerName() { return "CLIENT"; }
         public SecurityProtocol securityProtocol() { return SecurityProtocol.SSL; }
-        public KafkaPrincipal principal() { return new KafkaPrincipal("User", who); }
+        public KafkaPrincipal principal() { return new KafkaPrincipal("User", user); }
         public InetAddress clientAddress() { return InetAddress.getLoopbackAddress(); }
         public int requestVersion() { return 0; }
         public int correlationId() { return 0; }
     }
 
     public static void main(String[] arguments) throws Exception {
-        var rights = new strongbox.Rights();
-        rights.configure(Map.of(
+        var authorizer = new strongbox.Rights();
+        authorizer.configure(Map.of(
                 "strongbox.uses", Path.of(arguments[0]).resolveSibling("uses").toString(),
                 "strongbox.audit", arguments[0], "strongbox.audit.most", arguments[1],
                 "strongbox.audit.host", "kafka-1", "strongbox.audit.period.s", "900",
@@ -49,8 +48,8 @@ class Recorded {
                 var pattern = new ResourcePattern(ResourceType.TOPIC, topic, PatternType.LITERAL);
                 actions.add(new Action(AclOperation.valueOf(words[3]), pattern, 1, true, true));
             }
-            rights.authorize(new Context(words[0], words[1], request), actions);
+            authorizer.authorize(new Context(words[0], words[1], request), actions);
         }
-        rights.close();
+        authorizer.close();
     }
 }

@@ -14,8 +14,8 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Has a group share a topic, reads some of its messages, and prints what is told of groups: BROKER */
-class GroupsBehind {
+/** Reads some records of a topic in a share group, and prints the groups' lag: BROKER */
+class ConsumerLag {
   public static void main(String[] words) throws Exception {
     Map<String, Object> settings = Map.of("bootstrap.servers", words[0], "group.id", "sharing");
     var lag = Class.forName("strongbox.Metrics").getDeclaredMethod("lag", Admin.class, List.class);
@@ -23,7 +23,7 @@ class GroupsBehind {
     try (var admin = Admin.create(settings);
         var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
         var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
-      // With as many copies as there are brokers.
+      // With as many replicas as there are brokers.
       admin.createTopics(List.of(new NewTopic("shared", 1, (short) 1),
           new NewTopic("__share_group_state", 50, (short) 1).configs(Map.of("cleanup.policy", "delete",
               "min.insync.replicas", "1")))).all().get();

@@ -12,22 +12,22 @@ import org.apache.kafka.common.security.auth.SslAuthenticationContext;
 import strongbox.ListedNames;
 
 /**
- * LIST: for each certificate that comes on stdin, DER in base64, the name that the list gives to
- * who shows it to the listener COMPANY, or "refused: " and why.
+ * LIST: for each certificate that comes on stdin, DER in base64, prints the principal that the
+ * list maps it to on the listener COMPANY, or "refused: " and why.
  */
-public class WhoIs {
+public class MapPrincipals {
     public static void main(String[] args) throws Exception {
         var certificates = CertificateFactory.getInstance("X.509");
         var lines = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = lines.readLine()) != null;) {
-            var shown = certificates.generateCertificate(
+            var presented = certificates.generateCertificate(
                 new ByteArrayInputStream(Base64.getDecoder().decode(line)));
-            var session = (SSLSession) Proxy.newProxyInstance(WhoIs.class.getClassLoader(),
-                new Class<?>[] {SSLSession.class}, (self, method, words) -> new Certificate[] {shown});
-            var names = new ListedNames();
-            names.configure(Map.of("strongbox.applications", args[0]));
+            var session = (SSLSession) Proxy.newProxyInstance(MapPrincipals.class.getClassLoader(),
+                new Class<?>[] {SSLSession.class}, (self, method, words) -> new Certificate[] {presented});
+            var builder = new ListedNames();
+            builder.configure(Map.of("strongbox.applications", args[0]));
             try {
-                System.out.println(names.build(new SslAuthenticationContext(
+                System.out.println(builder.build(new SslAuthenticationContext(
                     session, InetAddress.getLoopbackAddress(), "COMPANY")).getName());
             } catch (SecurityException error) {
                 System.out.println(error.getMessage());
