@@ -141,14 +141,11 @@ def verify_listener_crls(
 
     :param complete_urls: the distribution points that are declared not to be partitions.
     """
-    found = [_Crl(file, crl) for file in files for crl in _read_crls(file)]
-    found.sort(key=lambda crl: crl.rank, reverse=True)
-
     # 1. Group the CRLs by the CA that has signed them.
     by_ca: dict[str, list[_Crl]] = {}
     signers: dict[str, x509.Certificate] = {}
     surplus: list[_Crl] = []
-    for item in found:
+    for item in _read_newest_first(files):
         ca = _find_signer(item, cas)
         if not ca:
             surplus.append(item)
@@ -168,11 +165,7 @@ def verify_listener_crls(
         base, delta = _select_base_and_delta(items)
         parts = [base, delta] if delta and not delta.is_included_in(base) else [base]
         entry_count += sum(len(part.crl) for part in parts)
-        if entry_count > _MAX_ENTRIES:
-            raise CrlError(
-                f"{base.file}: the CRLs of {listener} have more than {_MAX_ENTRIES:,} entries: "
-                "have the CA drop expired ones, or use an issuing CA of its own for Kafka's clients"
-            )
+        _refuse_too_many_entries(listener, entry_count, base)
         serials = _merge_serials(parts)
         for ca in cas:
             if _is_revoked_by(ca, signers[key], serials):
@@ -201,6 +194,19 @@ def verify_listener_crls(
         _reject_surplus_that_lists_a_ca(listener, item, cas)
         result.ignored.append(f"{_describe_surplus(item, cas)}, so {listener} ignores that CRL")
     return result
+
+
+def _read_newest_first(files: Sequence[str]) -> list[_Crl]:
+    found = [_Crl(file, crl) for file in files for crl in _read_crls(file)]
+    return sorted(found, key=lambda crl: crl.rank, reverse=True)
+
+
+def _refuse_too_many_entries(listener: str, count: int, last: _Crl) -> None:
+    if count > _MAX_ENTRIES:
+        raise CrlError(
+            f"{last.file}: the CRLs of {listener} have more than {_MAX_ENTRIES:,} entries: "
+            "have the CA drop expired ones, or use an issuing CA of its own for Kafka's clients"
+        )
 
 
 def _select_valid_cas(
