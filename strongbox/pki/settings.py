@@ -60,8 +60,8 @@ def _make_forbidden_value_validator(
 def _validate_leaf_days(value: int) -> int:
     if value > LONGEST_LEAF:
         raise ValueError(
-            f"{value} days is refused, as Kafka checks no CRLs and a stolen certificate works "
-            f"until it expires: set at most {LONGEST_LEAF}"
+            f"{value} days is refused, as a stolen certificate works until it is revoked or "
+            f"expires: set at most {LONGEST_LEAF}"
         )
     return value
 

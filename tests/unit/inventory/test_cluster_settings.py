@@ -84,7 +84,7 @@ ROLES = {
         ("tls_client_delivery", {"a@EDGE": {"command": "x", "location": "/a"}}, "NAME/LISTENER"),
         ("tls_extra_names", ["a" * 64 + ".test"], "has 64 characters: shorten it to at most 63"),
         ("tls_leaf_days", 0, "tls_leaf_days: Input should be greater than or equal to 1"),
-        ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused, as Kafka checks no CRLs"),
+        ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused, as a stolen certificate"),
         ("tls_leaf_days", "a year", "tls_leaf_days: must be a whole number"),
         ("tls", {"tls_leaf_days": 400, "tls_ca_days": 399}, "cannot outlive its CA"),
         ("tls_ca_days", 1, "greater than or equal to 2"),
