@@ -67,6 +67,7 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         assert process.stdout
         buffer, quiet_at = bytearray(), time.monotonic() + _QUIET_S
+        awaits_cursor = bool(cursor)
         try:
             while True:
                 left = quiet_at - time.monotonic()
@@ -81,7 +82,10 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
                 if b"\n" in chunk:
                     *lines, buffer = buffer.split(b"\n")
                     for entry in map(json.loads, lines):
-                        if _is_audited(entry, units) or (cursor and _is_at_cursor(entry, cursor)):
+                        is_at_cursor = awaits_cursor and _is_at_cursor(entry, cursor)
+                        if is_at_cursor:
+                            awaits_cursor = False
+                        if is_at_cursor or _is_audited(entry, units):
                             yield trim_entry_fields(entry)
                             quiet_at = time.monotonic() + _QUIET_S
             # When systemd stops the unit, SIGTERM kills journalctl; since 258, it exits with 0.
