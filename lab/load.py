@@ -108,6 +108,12 @@ def prepare(
         created.result(READY_S)
 
 
+def list_acl_removal_arguments(*topics: str) -> list[str]:
+    """Return the arguments of `kafka-cli` that remove the undeclared ACLs of `prepare`."""
+    resources = [word for topic in topics for word in ("--topic", topic, "--group", topic)]
+    return ["acls", "--remove", "--force", *resources]
+
+
 class _Receiver(threading.Thread):
     """Consumes until sending is complete and the end of each partition is reached."""
 

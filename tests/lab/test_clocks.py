@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import time_server
+from tests.support.hosts.debs import install_debs
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
@@ -54,12 +54,8 @@ def test_verify_reports_a_clock_synchronized_with_an_undeclared_time_server(
     host: Cluster, keeper: str
 ) -> None:
     package, file, line, in_step = KEEPERS[keeper]
-    install = (
-        "set -e; cd $(mktemp -d -p /var/tmp); base64 -d | tar -xf -; "
-        f"systemctl unmask -q {package}; DEBIAN_FRONTEND=noninteractive "
-        "apt-get install -qq -y ./*.deb >/dev/null"
-    )
-    host.ssh(HOST, install, stdin=base64.b64encode(packages(package)).decode())
+    host.ssh(HOST, f"systemctl unmask -q {package}")
+    install_debs(host, HOST, packages(package), "apt-get install -qq -y")
 
     def verify_with_time_server(server: str, outcome: str) -> list[str]:
         host.ssh(HOST, f"echo '{line.format(server)}' >{file}; systemctl restart {package}")

@@ -75,7 +75,6 @@ _MESSAGES = {
 _GIVEN = {
     "ca import": ["strongbox ca request"],
     "ca policy": [{"tls_ca_key_service": {"aws_kms": "eu-central-1"}}],
-    "client": [_BILLING],
     "clients forget": [_BILLING],
     "clients renew": [_BILLING],
     "custody policy": [{"custody_kind": "aws-kms", "custody_kms_key": _KMS_KEY}],

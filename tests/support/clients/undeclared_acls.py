@@ -1,7 +1,8 @@
 """Removes ACLs that a test's clients were given by hand."""
 
+from lab.load import list_acl_removal_arguments
+
 
 def remove_prepared_acls(cluster, *topics):
     """Remove those of `lab.load.prepare`, which `access` and `verify` would report."""
-    resources = [word for topic in topics for word in ("--topic", topic, "--group", topic)]
-    cluster.kafka("acls", "--remove", "--force", *resources)
+    cluster.kafka(*list_acl_removal_arguments(*topics))

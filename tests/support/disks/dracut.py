@@ -5,6 +5,7 @@ import subprocess
 
 from lab import lifecycle
 from lab.kernel import apt_of
+from tests.support.hosts.debs import install_debs
 
 _PACKAGES = ("dracut-core", "dracut-install", "cpio")
 _IMAGE = "/var/tmp/initramfs.img"
@@ -15,8 +16,7 @@ def install(cluster, host, folder):
                    cwd=folder, check=True)  # fmt: skip
     names = [path.name for path in folder.glob("*.deb")]
     packed = subprocess.check_output(["tar", "-C", folder, "-c", *names])
-    script = "set -e; cd $(mktemp -d -p /var/tmp); base64 -d | tar -x; dpkg -i *.deb"
-    cluster.ssh(host, script, stdin=base64.b64encode(packed).decode())
+    install_debs(cluster, host, packed, "dpkg --install")
 
 
 def build_initramfs(cluster, host):

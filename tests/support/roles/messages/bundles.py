@@ -1,7 +1,5 @@
 """A project with message encryption, for several test files."""
 
-import shutil
-
 import pyrage
 import pytest
 from click.testing import CliRunner
@@ -10,12 +8,12 @@ from strongbox_messages.custody import age
 
 from strongbox.cli import common, main
 from strongbox.compliance.cryptoperiods import today_utc
+from tests.support.cli.folder_trees import read_tree, write_tree
 from tests.support.key_services.custody_site import Site
 from tests.support.pki.tls import FastAge
 
 INVENTORY = ("-i", "cluster.py")
-# What `ca init` has written, by date, as tests expect CAs that were created today.
-_initialized = {}
+_ca_trees = {}
 
 
 class Applications(Site):
@@ -27,6 +25,18 @@ class Applications(Site):
     def run(self, *arguments):
         environment = {"STRONGBOX_CA_PASSPHRASE": "correct horse battery staple"}
         return CliRunner().invoke(main, arguments, env=environment)
+
+    def initialize_cas(self, settings_key, *commands):
+        """Run `ca init` and further `ca` commands, or copy what they wrote for the same key."""
+        key = (settings_key, commands, today_utc())  # tests expect CAs that were created today
+        if key in _ca_trees:
+            write_tree(self.folder, _ca_trees[key])
+            return
+        for command in ("init", *commands):
+            result = self.run("ca", *command.split(), *INVENTORY)
+            assert result.exit_code == 0, result.output
+        tree = read_tree(self.folder)
+        _ca_trees[key] = {name: entry for name, entry in tree.items() if name.startswith("ca")}
 
     def client(self, *arguments, verb="issue"):
         result = self.run("clients", verb, *INVENTORY, *arguments)
@@ -59,14 +69,8 @@ class Applications(Site):
 ORDERS = {"keys": ["age:orders"], "writers": ["payments"], "readers": ["billing"]}
 
 
-def _copy_cas(source, target):
-    for name in ("ca", "ca-trust"):
-        shutil.copytree(source / name, target / name)
-    return target
-
-
 @pytest.fixture
-def site(tmp_path, tmp_path_factory, monkeypatch):
+def site(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     recipient = age.create_identity(tmp_path / "reader.age")
@@ -80,9 +84,5 @@ def site(tmp_path, tmp_path_factory, monkeypatch):
     )
     made.declare(orders=ORDERS)
     monkeypatch.setattr(common, "read_cluster", made.cluster)
-    if (today := today_utc()) in _initialized:
-        _copy_cas(_initialized[today], tmp_path)
-    else:
-        assert made.run("ca", "init", *INVENTORY).exit_code == 0
-        _initialized[today] = _copy_cas(tmp_path, tmp_path_factory.mktemp("cas"))
+    made.initialize_cas("orders")  # the CAs do not depend on the recipient
     return made

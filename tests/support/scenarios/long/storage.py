@@ -1,11 +1,10 @@
 """A guest with AppArmor, whose volumes are a thin LV, a multipath device and an Azure LUN."""
 
-import base64
-
 from bench.hosts import packages
 from lab import lifecycle
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
+from tests.support.hosts.debs import install_debs
 
 DEVICES = {
     "main": "/dev/mapper/system-main",
@@ -37,14 +36,10 @@ blacklist_exceptions {{
     property "ID_SERIAL"
 }}
 END"""
-_INSTALL = """set -e
-mkdir /var/tmp/debs; base64 -d | tar -C /var/tmp/debs -x
-DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io --install /var/tmp/debs/*.deb
-rm -r /var/tmp/debs"""
 
 
 def install_packages(cluster, host, *names):
-    cluster.ssh(host, _INSTALL, stdin=base64.b64encode(packages(*names)).decode())
+    install_debs(cluster, host, packages(*names), "dpkg --force-unsafe-io --install")
 
 
 def prepare_host(cluster, name):
