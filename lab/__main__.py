@@ -21,6 +21,7 @@ from lab.consoles import format_fingerprint_option
 from lab.describe import describe
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.host_logs import LogSource, save_host_logs
+from lab.load import list_acl_removal_arguments
 from lab.state import (
     ADMIN,
     INVENTORY,
@@ -376,7 +377,7 @@ def _run(lab: Lab, messages: int, verify: bool, size: dict[str, Any]) -> None:
 def _remove_acls(lab: Lab, topic: str) -> None:
     """Remove the undeclared ACLs that `lab.load.prepare` has created for a topic and its group."""
     broker = next(host.name for host in lab.hosts() if "brokers" in host.groups)
-    script = f"sudo kafka-cli acls --remove --force --topic {topic} --group {topic}"
+    script = " ".join(["sudo", "kafka-cli", *list_acl_removal_arguments(topic)])
     _step(f"removing the ACLs for {topic}", *ssh_command(lab, broker, script), quiet=True)
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
+from lab import load
 from lab.consoles import format_fingerprint_option
 from lab.progress import relay_output
 from lab.state import PROJECT, LabError
@@ -25,8 +26,7 @@ from strongbox import version
 
 INVENTORY, SITE, UNLOCK = "inventories/vagrant.py", "deploys/site.py", "deploys/unlock.py"
 VERIFY = "deploys/verify.py"
-# Those that `lab.load` creates are undeclared.
-_REMOVE_ACLS = "sudo kafka-cli acls --remove --force --topic hello --group hello"
+_REMOVE_ACLS = " ".join(["sudo", "kafka-cli", *load.list_acl_removal_arguments("hello")])
 #: Prints the distribution, and versions of what differs most between distributions.
 SYSTEM = (
     '. /etc/os-release; echo "$PRETTY_NAME"; uname -srm; '

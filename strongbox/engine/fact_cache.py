@@ -43,6 +43,12 @@ class HostQuery(Generic[T]):
     fact: type[FactBase[T | None]]
     arguments: Mapping[str, Any] = field(repr=False)
 
+    @property
+    def call(self) -> HostCall[T]:
+        """The call of a query from `make_call_query`, to make it without pyinfra's facts."""
+        call: HostCall[T] = self.arguments["asked"]
+        return call
+
     def run_on(self, host: Any, **options: Any) -> T | None:
         """Run the query on a host, bypassing the cache. Return None if the host did not respond.
 
@@ -52,7 +58,7 @@ class HostQuery(Generic[T]):
         use_ssh_channel(host)  # also in a deploy that has not called begin_deploy()
         answer: T | HostCallError | None = host.get_fact(self.fact, **self.arguments, **options)
         if isinstance(answer, HostCallError):
-            reason = f"the probe {self.arguments['asked']} failed: {answer.reason}"
+            reason = f"the probe {self.call} failed: {answer.reason}"
             raise HostCallError(reason, answer.kind, host.name)
         return answer
 
@@ -274,7 +280,7 @@ def _extract_probes(queries: Sequence[HostQuery[Any]]) -> list[Probe[Any]]:
 def _as_call(query: HostQuery[Any]) -> tuple[HostCall[Any], FactBase[Any] | None]:
     """Return the call that runs a query, and the fact that parses a shell command's output."""
     if query.fact is ProbeFact:
-        return query.arguments["asked"], None
+        return query.call, None
     fact = query.fact()
     command = StringCommand(fact.command(**query.arguments)).get_raw_value()
     return host_call(run_shell, command, ""), fact

@@ -87,7 +87,7 @@ def _observe(peer: Any, volumes: VolumesHost) -> ObservedVolumes | str:
     try:
         connect_to_peer(peer)
         # Not as a fact, which would run with the project's own defaults for sudo.
-        observed: ObservedVolumes = make_volumes_probe(volumes).arguments["asked"].run_on(peer)
+        observed: ObservedVolumes = make_volumes_probe(volumes).call.run_on(peer)
     except PyinfraError as error:
         return str(error).removeprefix(f"{peer.name}: ")
     return observed

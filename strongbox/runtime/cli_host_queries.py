@@ -129,7 +129,7 @@ class HostConnections:
 
         def read(host: Any) -> Any:
             path = server_properties_path(self.cluster, host.name, nodes[host.name].unit)
-            return make_properties_probe(path, keys).arguments["asked"].within(limit_s).run_on(host)
+            return make_properties_probe(path, keys).call.within(limit_s).run_on(host)
 
         replies = self.query_all(nodes, read)
         return {name: item for name, item in replies.items() if isinstance(item, dict)}

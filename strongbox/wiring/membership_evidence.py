@@ -13,7 +13,6 @@ from pyinfra.api.exceptions import PyinfraError
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.host_calls import HostCall
 from strongbox.engine.operations import get_path_states, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
@@ -231,11 +230,10 @@ def _read_members(
     ]
     for name in serving[:2]:
         probe = make_members_probe(brokers[name], limit_s=_METADATA_LIMIT_S)
-        call: HostCall[BrokerMembers | None] = probe.arguments["asked"]
         # Not as a fact, whose timeout fails the host: a broker hangs while ZooKeeper is down, and
         # this run may be needed to start it.
         with suppress(HostCallError):
-            if members := call.run_on(inventory.get_host(name)):
+            if members := probe.call.run_on(inventory.get_host(name)):
                 return members
     return None
 

@@ -52,7 +52,7 @@ from strongbox.workflows.verify.model import CheckOutcome
 from strongbox.workflows.verify.report import store_report
 from strongbox.workflows.verify.stored_report_reader import find_previous_report
 from tests.support.cli.ca_chain import csr
-from tests.support.cli.site import read_tree, restore_tree
+from tests.support.cli.folder_trees import read_tree, restore_tree
 from tests.support.manual.folder_files import CHANGES, KINDS, assert_all_listed, list_files
 from tests.support.pki import ca_directory, signing_ca
 from tests.support.pki.ca_directory import NOW, snapshot

@@ -95,7 +95,7 @@ def _judge(
     own = [(host, use) for host, use in of_subject if use.serial == serial]
     last = max((use for _, use in own), key=lambda use: use.last_used_ms)
     connections = sum(use.connections for _, use in own)
-    issued_at = _infer_issue_time(last)
+    issued_at = infer_use_issue_time(last)
 
     recorded = _map_issue_times_by_serial(records)
     renewal_times: list[int] = []
@@ -139,9 +139,9 @@ def _has_switched(
     """Return whether a renewal, or the use of a later certificate, followed the last use."""
     if any(time * 1000 > last.last_used_ms for time in renewal_times):
         return True
-    issued_at = _infer_issue_time(last)
+    issued_at = infer_use_issue_time(last)
     return any(
-        _infer_issue_time(use) > issued_at and use.last_used_ms >= last.last_used_ms
+        infer_use_issue_time(use) > issued_at and use.last_used_ms >= last.last_used_ms
         for _, use in of_subject
     )
 
@@ -168,7 +168,8 @@ def _advise_on_replacement(
     return f"restart {name} with a new certificate from its CA"
 
 
-def _infer_issue_time(use: CertificateUse) -> int:
+def infer_use_issue_time(use: CertificateUse) -> int:
+    """Return when the cluster issued a certificate that a host has seen."""
     return infer_issue_time(use.not_before, use.not_after, use.subject)
 
 

@@ -19,11 +19,11 @@ from strongbox.pki.client_keys import ClientKeys
 from strongbox.pki.issued_client_certs import ClientIdentity
 from strongbox.pki.revoked_certificates import (
     identify_certificate,
-    infer_issue_time,
     is_certificate_revoked,
 )
 from strongbox.pki.trust_anchor import TrustError
 from strongbox.pki.trusted_records import TrustedRecords
+from strongbox.roles.tls.certificates_in_use import infer_use_issue_time
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
 from strongbox.roles.tls.host.revocation_file import (
     HostRevocations,
@@ -85,7 +85,7 @@ class _Client:
             _Certificate(
                 use.subject,
                 use.serial,
-                infer_issue_time(use.not_before, use.not_after, use.subject),
+                infer_use_issue_time(use),
             )
             for use in uses
             if use.subject in (*self.own, *self.external)

@@ -34,7 +34,6 @@ from strongbox.pki.certificate_profiles import CLOCK_SKEW
 from strongbox.pki.revoked_certificates import (
     RevokedCertificatesError,
     add_revoked_certificates,
-    infer_issue_time,
 )
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.access.operations import make_access_change_call, query_access_listing
@@ -42,6 +41,7 @@ from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.stored_revocations import encode_revocations
 from strongbox.roles.controller.facts import make_quorum_probe
 from strongbox.roles.kafka.shell_commands import make_members_probe
+from strongbox.roles.tls.certificates_in_use import infer_use_issue_time
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
 from strongbox.roles.tls.host.clock_probe import read_clock
@@ -417,8 +417,7 @@ def _make_unknown_certificates_error(
 
 
 def _as_call(query: HostQuery[Any]) -> HostCall[Any]:
-    call: HostCall[Any] = query.arguments["asked"]
-    return call.within(_LIMIT_S)
+    return query.call.within(_LIMIT_S)
 
 
 def _read_loaded(
@@ -557,7 +556,7 @@ def _load_anchored_entries(cluster: Cluster) -> list[RevocationEntry]:
 
 
 def _is_revoked(use: CertificateUse, entries: Iterable[RevocationEntry]) -> bool:
-    issued_at = infer_issue_time(use.not_before, use.not_after, use.subject)
+    issued_at = infer_use_issue_time(use)
     return any(entry.revokes(use.subject, use.serial, issued_at) for entry in entries)
 
 

@@ -314,8 +314,7 @@ def _make_service_probe(service: HostContext, dead: Collection[str]) -> HostQuer
 
 
 def _as_call(query: HostQuery[Any]) -> HostCall[Any]:
-    call: HostCall[Any] = query.arguments["asked"]
-    return call.within(_LIMIT_S)
+    return query.call.within(_LIMIT_S)
 
 
 def _exclude(servers: Collection[str], hostnames: Collection[str]) -> tuple[str, ...]:

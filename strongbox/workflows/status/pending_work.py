@@ -91,7 +91,7 @@ def _compare_files(
 
 
 def _list_changed_paths(host: Any, digests: Mapping[str, str]) -> list[str]:
-    found = make_paths_probe([*digests]).arguments["asked"].within(_LIMIT_S).run_on(host)
+    found = make_paths_probe([*digests]).call.within(_LIMIT_S).run_on(host)
     return [
         path
         for path, state in found.items()
