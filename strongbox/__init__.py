@@ -4,12 +4,10 @@ import gc
 import sys
 
 if "pyinfra_cli.main" in sys.modules:
-    from strongbox.operator_io.interrupts import replace_pyinfra_handler as _replace_handler
+    from strongbox.engine import pyinfra_patches as _patches
 
-    _replace_handler()  # now, as importing the rest takes long enough for a Ctrl-C
-    from strongbox.engine.pyinfra_patches import allow_ssh_login_in_fips_mode as _allow_login
-
-    _allow_login()  # in another project, pyinfra connects before it calls an entry point
+    _patches.replace_interrupt_handler()  # now: importing the rest takes long enough for a Ctrl-C
+    _patches.allow_ssh_login_in_fips_mode()  # another project connects before its entry points
 # Nearly all objects of a run live until its end. Collecting garbage after every 700 new objects,
 # Python's default, takes a fifth of each command's start-up time.
 gc.set_threshold(200_000)

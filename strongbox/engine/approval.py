@@ -22,6 +22,7 @@ from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError, PyinfraError
 
 from strongbox.engine.run_options import get_run_options, is_essential_run, list_option_values
+from strongbox.engine.run_state import get_run_state
 from strongbox.operator_io.approving_command import TOKEN_SETTING, format_approving_command
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.text import escape_unprintable
@@ -48,10 +49,7 @@ class _Approval:
 
 
 def _get_approval() -> _Approval:
-    if not hasattr(state, "strongbox_approval"):
-        state.strongbox_approval = _Approval()  # type: ignore[attr-defined]
-    approval: _Approval = state.strongbox_approval  # type: ignore[attr-defined]
-    return approval
+    return get_run_state().get_part(_Approval)
 
 
 def record_or_require_approval(host_name: str, changes: Iterable[Change]) -> None:

@@ -28,7 +28,8 @@ from strongbox.engine.call_format import DEFAULT_LIMIT_S, CallPayload, HostCallE
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call, try_calls
 from strongbox.engine.probes import Probe, ProbeFact
-from strongbox.engine.ssh_channel import use_ssh_channel
+from strongbox.engine.run_state import get_run_state
+from strongbox.engine.ssh.connector import use_ssh_channel
 
 T = TypeVar("T")
 
@@ -121,11 +122,10 @@ def _get_fact_cache() -> _FactCache:
     """Return the run's cache of host query results, emptied if the run may have paused at a prompt
     since its last use.
     """
-    cache: _FactCache | None = getattr(state, "strongbox_readings", None)
-    if cache is None:
-        cache = _FactCache()
-        state.strongbox_readings = cache  # type: ignore[attr-defined]
+    run = get_run_state()
+    if _FactCache not in run.parts:
         state.add_callback_handler(_CacheInvalidator())  # type: ignore[no-untyped-call]
+    cache = run.get_part(_FactCache)
     # pyinfra prompts before it executes a plan, and before it goes on without a failed host. With
     # -y it does neither; the second is still counted, which only costs a fresh read.
     prompts = len(state.failed_hosts) + (state.is_executing and state.check_for_changes)

@@ -27,7 +27,7 @@ from strongbox.engine.call_format import (
     HostCallError,
     NoResponseError,
 )
-from strongbox.engine.ssh_channel import use_ssh_channel
+from strongbox.engine.ssh.connector import use_ssh_channel
 
 T = TypeVar("T")
 P = ParamSpec("P")

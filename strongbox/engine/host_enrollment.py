@@ -46,6 +46,7 @@ from strongbox.engine.host_identity import (
     make_identity_error,
     normalize_certificate,
     require_login_with_key,
+    set_pin,
 )
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
@@ -56,6 +57,7 @@ from strongbox.engine.operations import (
     report_change,
 )
 from strongbox.engine.run_options import SessionError, get_run_options
+from strongbox.engine.run_state import get_connection_state
 from strongbox.engine.ssh_frame import FramedCommand
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.change import Change
@@ -234,7 +236,7 @@ def _enroll_confirmed_host(host: Any) -> None:
     assert former
     # A single role may declare its volumes in an argument, which the former pin then reflects.
     had_disk_key = former.place in (ON_VOLUME, ON_ROOT_DISK)
-    was_pinned = not former.certificate and getattr(host.connector, "strongbox_is_pinned", False)
+    was_pinned = not former.certificate and get_connection_state(host).claims_pin
     has_volumes = host.data.get("volumes_layout") or had_disk_key or was_pinned
     pin = _enroll_host(host, former, bool(has_volumes) and not host.data.get("volumes_unencrypted"))
     if pin.place == ON_VOLUME:
@@ -330,7 +332,7 @@ def _enroll_host(host: Any, former: HostPin, has_volumes: bool) -> HostPin:
     except ValueError:
         raise _make_failure(host, "its reply is not a valid certificate") from None
     pin = HostPin(former.path, True, certificate, former.how_to_confirm)
-    host.connector.strongbox_pin = pin
+    set_pin(host, pin)
     try:
         ssh_channel.require_identity(host)
     except HostIdentityError as error:

@@ -35,6 +35,7 @@ from strongbox.engine.host.identity_files import (
 )
 from strongbox.engine.host.tpm_state import TPM_FIXES
 from strongbox.engine.run_options import SessionError
+from strongbox.engine.run_state import get_connection_state
 from strongbox.engine.settings import split_comma_separated
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.suggested_commands import format_option
@@ -214,13 +215,25 @@ def _advise(
         yield confirm
 
 
+@dataclass
+class _StoredPin:
+    pin: HostPin | None = None
+    is_read: bool = False
+
+
 def get_pin(host: Any) -> HostPin | None:
     """Return a pyinfra host's pin; None if its SSH key alone authenticates it. It is read once."""
-    if not hasattr(host.connector, "strongbox_pin"):
-        host.connector.strongbox_pin = _load_pin(host)
-        _trust_console(host)
-    pin: HostPin | None = host.connector.strongbox_pin
-    return pin
+    stored = get_connection_state(host).get_part(_StoredPin)
+    if not stored.is_read:
+        set_pin(host, _load_pin(host))
+        _trust_console(host, stored.pin)
+    return stored.pin
+
+
+def set_pin(host: Any, pin: HostPin | None) -> None:
+    """Replace a host's pin for the rest of this run."""
+    stored = get_connection_state(host).get_part(_StoredPin)
+    stored.pin, stored.is_read = pin, True
 
 
 def _load_pin(host: Any) -> HostPin | None:
@@ -243,8 +256,7 @@ def read_pin(paths: Iterable[Path]) -> HostPin | None:
     return None
 
 
-def _trust_console(host: Any) -> None:
-    pin = host.connector.strongbox_pin
+def _trust_console(host: Any, pin: HostPin | None) -> None:
     if not (pin and pin.place == ON_VOLUME):
         return
     if remembered := console_fingerprints.recall_fingerprint(pin.fingerprint):
@@ -257,7 +269,7 @@ def _trust_console(host: Any) -> None:
 def expect_pin(host: Any) -> HostPin | None:
     """Give a host that has no pin an empty one, so that it is refused until it is enrolled."""
     if get_pin(host) is None and (paths := list_pin_paths(host.name, host.data)):
-        host.connector.strongbox_pin = HostPin(paths[0], False, "")
+        set_pin(host, HostPin(paths[0], False, ""))
     return get_pin(host)
 
 

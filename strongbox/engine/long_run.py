@@ -18,6 +18,7 @@ from pyinfra.api.exceptions import ConnectError
 from strongbox.engine import run_session
 from strongbox.engine.operations import is_host_lock_lost
 from strongbox.engine.run_options import SessionError
+from strongbox.engine.run_state import get_connection_state, get_run_state
 from strongbox.engine.ssh_frame import FrameError
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.text import format_rough_duration
@@ -78,7 +79,7 @@ def admit_urgent_runs_when_idle(host: Any) -> Iterator[None]:
     if not _may_share_locks(host):
         yield
         return
-    idle = vars(host.state).setdefault("strongbox_idle_hosts", _IdleHosts())
+    idle = get_run_state(host.state).get_part(_IdleHosts)
     idle.names.add(host.name)
     has_ended = Event()
     watcher = gevent.spawn(_share_locks_when_idle, host, idle, has_ended)
@@ -119,16 +120,16 @@ def _resume_locks(host: Any) -> str:
     interruption = next(filter(None, map(run_session.resume_host_lock, locked)), "")
     if interruption:
         for item in locked:
-            item.connector.strongbox_lock_command.close()
+            get_connection_state(item).require_lock().close()
     return interruption
 
 
 def _may_share_locks(host: Any) -> bool:
     """Return whether the host is locked by a run that consists of one of strongbox's deploys."""
-    options = getattr(getattr(host, "state", None), "strongbox_options", None)
-    deploys = getattr(options, "deploys", ())
-    is_single_deploy = len(deploys) == 1 and all(it.name and not it.has_own_steps for it in deploys)
-    return is_single_deploy and host in _list_locked_hosts(host)
+    if get_connection_state(host).lock is None:
+        return False
+    deploys = get_run_state(host.state).deploys
+    return len(deploys) == 1 and all(it.name and not it.has_own_steps for it in deploys)
 
 
 def _share_locks(host: Any) -> None:
@@ -162,12 +163,12 @@ def may_urgent_run_be_active(host: Any) -> bool:
 
 
 def _is_shared(host: Any) -> bool:
-    return getattr(getattr(host, "connector", None), "strongbox_is_shared", False)
+    return get_connection_state(host).is_lock_shared
 
 
 def _list_locked_hosts(host: Any) -> list[Any]:
     """Return the hosts that this host's run has locked, in the order in which all runs do so."""
-    locked = [item for item in host.inventory if hasattr(item.connector, "strongbox_lock")]
+    locked = [item for item in host.inventory if get_connection_state(item).lock]
     return sorted(locked, key=lambda item: item.name)
 
 

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyinfra import logger, state
+from pyinfra import logger
+
+from strongbox.engine.run_state import get_run_state
 
 
 def collect_next_steps(run: Any) -> list[str]:
     """Return the list to which a pyinfra state's next steps are added from now on."""
     steps: list[str] = []
-    run.strongbox_next_steps = steps
+    get_run_state(run).next_steps = steps
     return steps
 
 
@@ -20,7 +22,7 @@ def add_next_step(text: str) -> None:
     Nothing is printed after a dry run, or a run that was declined or refused while it was planned.
     Without strongbox's hooks, the text is logged at once.
     """
-    steps: list[str] | None = getattr(state, "strongbox_next_steps", None)
+    steps = get_run_state().next_steps
     if steps is None:
         logger.warning(text)
     elif text not in steps:
@@ -29,4 +31,4 @@ def add_next_step(text: str) -> None:
 
 def fail_at_end(text: str) -> None:
     """Let the run do its other work, then end with this error and exit code 1, also if dry."""
-    state.strongbox_failures.append(text)  # type: ignore[attr-defined]
+    get_run_state().failures.append(text)

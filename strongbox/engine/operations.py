@@ -56,6 +56,7 @@ from strongbox.engine.file_plan import (
 )
 from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
+from strongbox.engine.run_state import get_connection_state, get_run_state
 from strongbox.engine.service_accounts import Account, create_account_command, explain_refusals
 from strongbox.operator_io.change import DESTRUCTIVE_MARK, Change
 from strongbox.operator_io.mask_secrets import mask_config_secrets
@@ -112,7 +113,7 @@ def should_print_changes() -> bool:
     """Return whether to print the diffs and warnings of changes now: always while pyinfra plans,
     and during execution only if the plan was not shown, as with ``-y``.
     """
-    if not state.is_executing or getattr(state, "strongbox_is_plan_hidden", False):
+    if not state.is_executing or get_run_state().is_plan_hidden:
         return True
     return not state.should_check_for_changes()  # type: ignore[no-untyped-call]
 
@@ -134,11 +135,15 @@ class ChangeCounts:
         self.destructive += other.destructive
 
 
+class _CountsByOperation(dict[object, ChangeCounts]):
+    """The counts of one run."""
+
+
 def get_change_counts(operation: str = "", name: str = "") -> ChangeCounts:
     """Return what an operation has counted on a host: in the plan or, once that is over, in its
     execution. Without arguments, return what belongs to no single operation.
     """
-    counts: dict[object, ChangeCounts] = state.__dict__.setdefault("_strongbox_counts", {})
+    counts = get_run_state().get_part(_CountsByOperation)
     return counts.setdefault(operation and (operation, name, state.is_executing), ChangeCounts())
 
 
@@ -172,13 +177,10 @@ def report_change(what: str | Change) -> None:
     """Announce and count one change that an operation is about to make on the current host, and
     clear the fact cache. Call it before the operation's first command, at which planning stops.
 
-    :param what: a text counts as destructive if it ends with `` (destructive)``.
+    :param what: a text is a change that is not destructive.
     :raises OperationError: if it is destructive, and the approved plan lacks it.
     """
-    if isinstance(what, str):
-        text = what.removesuffix(DESTRUCTIVE_MARK)
-        what = Change(text, is_destructive=text != what)
-    _report_changes([what])
+    _report_changes([Change(what) if isinstance(what, str) else what])
 
 
 def _report_changes(changes: Sequence[Change]) -> None:
@@ -476,7 +478,7 @@ def host_distro(name: str = "") -> Distro:
 
 
 def _reported_os_release(of: Any) -> str:
-    return getattr(getattr(of, "connector", None), "strongbox_system", "debian 12")
+    return get_connection_state(of).os_release or "debian 12"
 
 
 def make_prerequisites_query(
@@ -567,8 +569,8 @@ def ensure_packages_and_accounts(packages: Sequence[str], accounts: Sequence[str
 
 def is_host_lock_lost(of: Any) -> bool:
     """Whether the process that holds the host's lock for this run has ended."""
-    lock = getattr(of.connector, "strongbox_lock", None)
-    return lock is not None and (lock.closed or lock.exit_status_ready())
+    lock = get_connection_state(of).lock
+    return lock is not None and (lock.channel.closed or lock.channel.exit_status_ready())
 
 
 def fail_operation(state: Any, host: Any, why: str) -> bool:
@@ -586,7 +588,7 @@ def lock_holder_pid(of: Any) -> str:
     It lives as long as the run's connection. Without a terminal, nothing else tells a command on
     the host that its run has ended.
     """
-    return getattr(of.connector, "strongbox_holder", "")
+    return get_connection_state(of).lock_holder_pid
 
 
 @operation()
@@ -618,12 +620,11 @@ def once_per_run(key: str, compute: Callable[[], T]) -> T:
     Deploy code runs in one greenlet for each host; the first to arrive computes, and the others
     wait.
     """
-    shared: dict[str, Any] = state.__dict__.setdefault("_strongbox_shared", {})
-    locks: dict[str, RLock] = state.__dict__.setdefault("_strongbox_locks", {})
-    with locks.setdefault(key, RLock()):
-        if key not in shared:
-            shared[key] = compute()
-    value: T = shared[key]
+    run = get_run_state()
+    with run.computing.setdefault(key, RLock()):
+        if key not in run.computed:
+            run.computed[key] = compute()
+    value: T = run.computed[key]
     return value
 
 

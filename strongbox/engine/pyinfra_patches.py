@@ -1,9 +1,10 @@
 """Every replacement of one of pyinfra's functions or classes, each with its reason.
 
-None of these is part of pyinfra's interface, which is why ``pyproject.toml`` pins its minor
-release: check this module before raising the pin. The replacements themselves are in the packages
-`engine`, `inventory` and `runtime`. ``pyinfra_cli`` is imported only where it is needed, because
-importing it patches the standard library for gevent.
+Those of its SSH code are methods of one class, `ssh.connector.StrongboxConnector`.
+
+None of these is part of pyinfra's interface, which is why ``pyproject.toml`` pins one exact
+release. Each raises `MissingTargetError` if what it replaces is gone. ``pyinfra_cli`` is imported
+only where it is needed, because importing it patches the standard library for gevent.
 """
 
 from __future__ import annotations
@@ -12,29 +13,83 @@ import atexit
 import gc
 import hashlib
 import logging
+import signal
 import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial, wraps
 from importlib import import_module, metadata
-from inspect import Traceback, unwrap
+from inspect import Traceback, isfunction, unwrap
 from traceback import walk_stack, walk_tb
-from types import FrameType
+from types import FrameType, ModuleType
 from typing import Any
 
 import gevent
 import gevent.subprocess
-import paramiko
+import pyinfra
 from pyinfra import logger, progress
 from pyinfra.api import arguments, connectors, operations, output, util
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.host import Host
-from pyinfra.connectors import ssh
-from pyinfra.connectors.sshuserclient import client as ssh_client
+
+from strongbox.operator_io.interrupts import take_over_signals
 
 Function = Callable[..., Any]
 #: Takes one of pyinfra's functions, and returns its replacement.
 Wrapper = Callable[[Function], Function]
+_wrapped_stages: set[str] = set()
+
+
+class MissingTargetError(PyinfraError):
+    """An installed package lacks something that strongbox replaces."""
+
+    def __init__(self, owner: object, name: str) -> None:
+        where = getattr(owner, "__name__", type(owner).__name__)
+        super().__init__(
+            f"strongbox relies on {where}.{name}, which is missing: install the versions of "
+            "pyinfra, paramiko and gevent that strongbox requires (`pip check` names the wrong one)"
+        )
+
+
+def require(owner: object, name: str) -> Any:
+    """Return an attribute of a module, class or object, or raise `MissingTargetError`."""
+    if not hasattr(owner, name):
+        raise MissingTargetError(owner, name)
+    return getattr(owner, name)
+
+
+def patch(owner: object, name: str, replacement: object) -> None:
+    """Replace an attribute. A plain assignment to one that was renamed would have no effect."""
+    require(owner, name)
+    setattr(owner, name, replacement)
+
+
+def _wrap(owner: object, name: str, wrapper: Wrapper) -> None:
+    patch(owner, name, wrapper(require(owner, name)))
+
+
+def _shadow_builtin(module: ModuleType, name: str, replacement: Function) -> None:
+    """Replace a built-in function for one module, whose functions must use it."""
+    functions = (it for it in vars(module).values() if isfunction(it))
+    if not (hasattr(module, name) or any(name in it.__code__.co_names for it in functions)):
+        raise MissingTargetError(module, name)
+    setattr(module, name, replacement)
+
+
+def replace_interrupt_handler() -> None:
+    """Replace the handler of Ctrl-C in pyinfra's command, as it exits with 0.
+
+    A handler that another project has set stays.
+    """
+    if not pyinfra.is_cli:
+        return
+    from pyinfra_cli import main
+
+    name = "_handle_interrupt"
+    if name not in require(main, "main").__code__.co_varnames:
+        raise MissingTargetError(main, name)
+    if getattr(signal.getsignal(signal.SIGINT), "__module__", "") == main.__name__:
+        take_over_signals()
 
 
 def replace_inventory_readers(
@@ -47,12 +102,10 @@ def replace_inventory_readers(
     from pyinfra_cli import inventory
     from pyinfra_cli import util as cli_util
 
-    cli_util.open = inventory.open = open_file
-    inventory.exec_file = exec_file
-    inventory._get_groups_from_filename = read_groups
-    # It would parse a group_data file again for each of its variables. Each call starts a new
-    # cache, as the files may have changed.
-    inventory._get_imported_names = cache(unwrap(inventory._get_imported_names))
+    _shadow_builtin(cli_util, "open", open_file)
+    _shadow_builtin(inventory, "open", open_file)
+    patch(inventory, "exec_file", exec_file)
+    patch(inventory, "_get_groups_from_filename", read_groups)
 
 
 def wrap_terraform_reader(wrapper: Function) -> None:
@@ -62,13 +115,13 @@ def wrap_terraform_reader(wrapper: Function) -> None:
     """
     from pyinfra.connectors.terraform import TerraformInventoryConnector as Connector
 
-    read = unwrap(Connector.make_names_data)
+    read = unwrap(require(Connector, "make_names_data"))
 
     @wraps(read)
     def read_wrapped(name: str | None = None) -> Any:
         return wrapper(read, name)
 
-    Connector.make_names_data = staticmethod(read_wrapped)  # type: ignore[method-assign]
+    patch(Connector, "make_names_data", staticmethod(read_wrapped))
 
 
 @cache
@@ -78,27 +131,40 @@ def start_subprocess_timeouts_now() -> None:
     It counts the timeout from its event loop's last turn. After a long blocking call, such as a
     prompt, a command could time out at once.
     """
-    communicate = gevent.subprocess.Popen.communicate
+    communicate = require(gevent.subprocess.Popen, "communicate")
 
     def communicate_from_now(*args: Any, **kwargs: Any) -> Any:
         gevent.get_hub().loop.update_now()
         return communicate(*args, **kwargs)
 
-    gevent.subprocess.Popen.communicate = communicate_from_now
+    patch(gevent.subprocess.Popen, "communicate", communicate_from_now)
 
 
 def replace_prompt_input(read_answer: Callable[[], str]) -> None:
     """Replace how pyinfra's prompts read their answer, as ``yes`` cancels, with exit code 0."""
     from pyinfra_cli import cli
 
-    vars(cli)["input"] = read_answer
+    _shadow_builtin(cli, "input", read_answer)
 
 
-def _wrap_prompt(wrapper: Wrapper) -> None:
+def wrap_prompt(wrapper: Wrapper) -> None:
     """Wrap pyinfra's prompts, as they take an Enter that was pressed before they appeared."""
     from pyinfra_cli import cli
 
-    cli._do_confirm = wrapper(vars(cli).setdefault("_unwrapped_do_confirm", cli._do_confirm))
+    ask = unwrap(require(cli, "_do_confirm"))  # a second call replaces the first one's wrapper
+    patch(cli, "_do_confirm", wraps(ask)(wrapper(ask)))
+
+
+def wrap_planned_commands(state: Any, wrapper: Wrapper) -> None:
+    """Wrap the generator of each planned operation, as pyinfra has no hook before a command."""
+    for planned in state.ops.values():
+        for operation in planned.values():
+            _wrap(operation, "command_generator", wrapper)
+
+
+def always_plan(state: Any, applies: Callable[[], bool]) -> None:
+    """Plan the operations for which *applies* returns True, as pyinfra plans none with ``-y``."""
+    patch(state, "should_check_for_changes", lambda: state.check_for_changes or applies())
 
 
 def call_after_plan(finish_plan: Callable[[], None]) -> None:
@@ -115,71 +181,46 @@ def call_after_plan(finish_plan: Callable[[], None]) -> None:
         return function(*arguments, **options)
 
     for name in ("print_meta", "run_ops", "_exit"):
-        setattr(cli, name, partial(call_after_finishing, getattr(cli, name)))
-
-
-def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
-    """Replace the SSH client, as pyinfra's reads only part of OpenSSH's configuration."""
-    ssh.SSHClient = client  # type: ignore[misc, assignment]
-    ssh_client.get_missing_host_key_policy = get_host_key_policy
-
-
-def check_host_keys_by_default() -> None:
-    """Make hosts refuse an unknown SSH key, as pyinfra's default trusts the first one it sees."""
-    ssh.connector_data_meta["ssh_strict_host_key_checking"].default = "yes"
-
-
-def replace_jump_host_client(client: type) -> None:
-    """Replace the client with which pyinfra reaches jump hosts, as it offers SHA-1, MD5 and CBC."""
-    ssh_client.SSHClient = client  # type: ignore[misc, assignment]
+        _wrap(cli, name, lambda function: partial(call_after_finishing, function))
 
 
 def allow_ssh_login_in_fips_mode() -> None:
-    """Mark paramiko's MD5 fingerprints, which it only logs, as not used for security."""
+    """Mark paramiko's MD5 fingerprints, which it only logs, as not used for security.
+
+    It is not in the connector, as it must be quick to import, before another project connects.
+    """
+    import paramiko
 
     def get_fingerprint(self: paramiko.PKey) -> bytes:
         return hashlib.md5(self.asbytes(), usedforsecurity=False).digest()
 
-    paramiko.PKey.get_fingerprint = get_fingerprint  # type: ignore[method-assign]
-
-
-def replace_known_hosts_reader(read_known_hosts: Function) -> None:
-    """Replace the reader of ``known_hosts``, as pyinfra's trusts keys marked ``@revoked``."""
-    ssh_client.get_host_keys = read_known_hosts
-
-
-def replace_ssh_commands(connector: Any, run_command: Function, upload_file: Function) -> None:
-    """Replace how one host's SSH connector runs commands and uploads files.
-
-    pyinfra's takes a login message for a command's output, sends stdin in clear through sudo, and
-    puts a sudo password on the command line.
-    """
-    connector.run_shell_command, connector._put_file = run_command, upload_file
+    patch(paramiko.PKey, "get_fingerprint", get_fingerprint)
 
 
 @cache
 def speed_up_inventory_loading() -> None:
     """Import ``pyinfra_cli``, for which gevent would scan all packages many times for plugins."""
     find_entry_points = metadata.entry_points
-    metadata.entry_points = cache(find_entry_points)  # type: ignore[assignment]
+    _wrap(metadata, "entry_points", cache)
     try:
         import_module("pyinfra_cli")
     finally:
-        metadata.entry_points = find_entry_points
+        patch(metadata, "entry_points", find_entry_points)
     # At exit, Python would search a million live objects for garbage several times.
     atexit.register(gc.freeze)
     # pyinfra too scans them a dozen times, for connectors.
-    connectors.entry_points = cache(connectors.entry_points)
+    _wrap(connectors, "entry_points", cache)
 
 
 def speed_up_planning() -> None:
     """Speed up pyinfra's lookups of connectors, arguments and stack frames, and its exit."""
     speed_up_inventory_loading()
     # It resolves its argument types for each operation and fact.
-    arguments.all_global_arguments = cache(arguments.all_global_arguments)
+    _wrap(arguments, "all_global_arguments", cache)
     # It orders operations by the lines that call them, and would look up the source file of each
     # frame of each call: a third of the time of a run without changes.
-    util.stack, util.getframeinfo = _list_frames, _locate_frame  # type: ignore[assignment]
+    patch(util, "stack", _list_frames)
+    patch(util, "getframeinfo", _locate_frame)
 
 
 def _list_frames() -> list[tuple[FrameType, int]]:
@@ -195,15 +236,13 @@ def silence_duplicate_tracebacks() -> None:
     """Keep gevent and paramiko from printing a traceback of an error that pyinfra reports."""
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
     hub = gevent.get_hub()
-    if PyinfraError not in hub.NOT_ERROR:
-        hub.NOT_ERROR = (*hub.NOT_ERROR, PyinfraError)
+    if PyinfraError not in (unreported := require(hub, "NOT_ERROR")):
+        patch(hub, "NOT_ERROR", (*unreported, PyinfraError))
 
 
 def are_connect_and_plan_wrapped() -> bool:
     """Return whether `wrap_connect_and_plan` was called in this process."""
-    from pyinfra_cli import cli
-
-    return hasattr(cli.connect_all, "strongbox")
+    return bool(_wrapped_stages)
 
 
 def wrap_connect_and_plan(connect: Wrapper, plan: Wrapper) -> None:
@@ -214,17 +253,18 @@ def wrap_connect_and_plan(connect: Wrapper, plan: Wrapper) -> None:
     """
     from pyinfra_cli import cli
 
-    cli.connect_all, cli._handle_commands = connect(cli.connect_all), plan(cli._handle_commands)
-    cli.connect_all.strongbox = True
+    for name, wrapper in (("connect_all", connect), ("_handle_commands", plan)):
+        _wrap(cli, name, wrapper)
+        _wrapped_stages.add(name)
 
 
 @cache
-def _end_aborted_operations(list_changed_hosts: Function) -> None:
+def end_aborted_operations(list_changed_hosts: Function) -> None:
     """Trigger ``operation_end`` for an operation that changed one host and failed on another.
 
     pyinfra aborts the run before it, so the callbacks would not record that change.
     """
-    run_operation = operations._run_single_op
+    run_operation = require(operations, "_run_single_op")
 
     def run_and_end(state: Any, op_hash: str) -> None:
         try:
@@ -236,30 +276,27 @@ def _end_aborted_operations(list_changed_hosts: Function) -> None:
                     state.trigger_callbacks("operation_end", op_hash)
             raise
 
-    operations._run_single_op = run_and_end
+    patch(operations, "_run_single_op", run_and_end)
 
 
 def can_replace_console_output() -> bool:
-    """Return whether this pyinfra has all internals that strongbox's output relies on."""
-    from pyinfra_cli import cli, exceptions, log, prints
+    """Return whether pyinfra has the helpers that strongbox's output calls, and warn if not."""
+    from pyinfra_cli import prints
 
-    internals = (
-        (cli, "_handle_commands"),
-        (cli, "print_results"),
-        (exceptions, "WrappedError"),
-        (log, "LogHandler"),
-        (prints, "build_plan_json"),
-        (prints, "pretty_op_name"),
-        (progress, "_print_spinner"),
-    )
-    return all(hasattr(module, name) for module, name in internals)
+    try:
+        for name in ("build_plan_json", "pretty_op_name"):
+            require(prints, name)
+    except MissingTargetError as error:
+        logger.warning(f"{error}. This run has pyinfra's own output")
+        return False
+    return True
 
 
 def wrap_error_display(show: Wrapper) -> None:
     """Wrap the display of a deploy's error, which pyinfra prints with its source location."""
     from pyinfra_cli import exceptions
 
-    exceptions.WrappedError.show = show(exceptions.WrappedError.show)
+    _wrap(require(exceptions, "WrappedError"), "show", show)
 
 
 def replace_console_output(
@@ -271,15 +308,13 @@ def replace_console_output(
     """
     from pyinfra_cli import cli, log
 
-    logger.handlers = [
-        handler if isinstance(existing, log.LogHandler) else existing
-        for existing in logger.handlers
-    ]
+    replaced = require(log, "LogHandler")
+    logger.handlers = [handler if isinstance(it, replaced) else it for it in logger.handlers]
     output.set_formatter(lambda text, *_, **__: text)
-    cli.print_results = summarize
-    progress._print_spinner = show_progress
+    patch(cli, "print_results", summarize)
+    patch(progress, "_print_spinner", show_progress)
 
 
 def wrap_host_method(name: str, wrapper: Wrapper) -> None:
     """Wrap a method of ``Host``, as pyinfra has no callback for waits outside of operations."""
-    setattr(Host, name, wrapper(getattr(Host, name)))
+    _wrap(Host, name, wrapper)

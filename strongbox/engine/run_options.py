@@ -2,37 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
-
 from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError, PyinfraError
 
-from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.run_state import RunOptions, get_run_state
 
 
 class SessionError(PyinfraError):
     """A run cannot work on a host; the message names the host and the fix."""
-
-
-@dataclass(frozen=True)
-class RunOptions:
-    """The run's command-line options, set by `strongbox.runtime.preflight` before connecting.
-
-    ``absent`` are the hosts that are down and left out. ``deploys`` are those that it runs.
-    ``after_locking`` is called once, however the deploy begins, and may refuse the run.
-    ``before_fingerprint`` gets the name of a locked host before its prompt, and may refuse too.
-    ``is_essential`` holds if it does for all its deploys: see `DeployNeeds`.
-    """
-
-    dry: bool = False
-    absent: frozenset[str] = frozenset()
-    json: bool = False
-    deploys: tuple[DeployNeeds, ...] = ()
-    after_locking: Callable[[], None] = lambda: None
-    before_fingerprint: Callable[[str], None] = lambda _: None
-    is_essential: bool = False
-    yes: bool = False
 
 
 def get_run_options() -> RunOptions:
@@ -40,22 +17,23 @@ def get_run_options() -> RunOptions:
 
     :raises SessionError: if `strongbox.runtime.preflight` has not validated a cluster.
     """
-    run_options = getattr(state, "strongbox_options", None)
-    if not isinstance(run_options, RunOptions):
+    run = get_run_state()
+    if run.options is None:
         raise SessionError(
             "this deploy needs a whole cluster, but the inventory has no group brokers, "
             "controllers, zookeepers or connect: for a single role, see `strongbox help roles`"
-            if hasattr(state, "strongbox_options")
+            if run.has_hooks
             else "the cluster folder's config.py was not read: run pyinfra from the cluster "
             "folder, or with --chdir. For a single role in your own project, see `strongbox help "
             "roles`"
         )
-    return run_options
+    return run.options
 
 
 def is_essential_run() -> bool:
     """Return `RunOptions.is_essential`; False outside a cluster's deploy."""
-    return getattr(getattr(state, "strongbox_options", None), "is_essential", False)
+    options = get_run_state().options
+    return options is not None and options.is_essential
 
 
 def is_urgent_run() -> bool:
@@ -63,18 +41,18 @@ def is_urgent_run() -> bool:
 
     That is an unlock, a routine renewal, or ``deploys/access.py``.
     """
-    deploys = getattr(getattr(state, "strongbox_options", None), "deploys", ())
+    deploys = get_run_state().deploys
     is_access = [(it.name, it.has_own_steps) for it in deploys] == [("access", False)]
     return is_essential_run() or is_access
 
 
 def mark_folder_outdated() -> None:
     """Record that this run goes on although the hosts may have newer settings than the folder."""
-    state.strongbox_outdated = True  # type: ignore[attr-defined]
+    get_run_state().is_folder_outdated = True
 
 
 def is_folder_outdated() -> bool:
-    return getattr(state, "strongbox_outdated", False)
+    return get_run_state().is_folder_outdated
 
 
 def is_on_command_line(setting: str) -> bool:

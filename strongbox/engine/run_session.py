@@ -26,6 +26,8 @@ from strongbox.engine.host.identity_files import ON_VOLUME, PINNED_MARKER
 from strongbox.engine.host_identity import HostIdentityError, allow_unlock_on_ssh_key, get_pin
 from strongbox.engine.operations import once_per_run, warn_of_destructive_change
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
+from strongbox.engine.run_state import get_connection_state, get_run_state
+from strongbox.engine.ssh.connector import StrongboxConnector, use_ssh_channel
 from strongbox.engine.ssh_frame import FramedCommand, FrameError
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.distros import explain_unsupported_hosts, find_distro
@@ -104,26 +106,16 @@ def tune_ssh_connection(host: Any) -> None:
     transport = _get_ssh_transport(host)
     if transport is None:
         return
-    ssh_channel.use_ssh_channel(host)
+    use_ssh_channel(host)
     transport.set_keepalive(KEEPALIVE_S)
-    transport.open_channel = partial(_open_ssh_channel, transport.open_channel)
+    if isinstance(host.connector, StrongboxConnector):
+        host.connector.name_host_if_disconnected()
     # a connection through a jump host has none
     setsockopt = getattr(transport.sock, "setsockopt", None)
     if setsockopt is not None:
         setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if user_timeout := getattr(socket, "TCP_USER_TIMEOUT", None):  # Linux
             setsockopt(socket.IPPROTO_TCP, user_timeout, UNANSWERED_S * 1000)
-
-
-def _open_ssh_channel(channel: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
-    """Open an SSH channel, turning EOFError into SSHException.
-
-    pyinfra names the host for the latter, but treats the former as an internal error.
-    """
-    try:
-        return channel(*arguments, **options)
-    except EOFError:
-        raise SSHException("the SSH connection was closed by the host or the network") from None
 
 
 def connect_and_lock_hosts(exclusive: bool = True) -> None:
@@ -196,7 +188,7 @@ def _admit_hosts(hosts: Sequence[Any], exclusive: bool) -> None:
         refusals.pop(host, None)
         try:
             (_acquire_host_lock if may_change else _check_sudo)(host)
-            if getattr(host.connector, "strongbox_is_pinned", False):
+            if get_connection_state(host).claims_pin:
                 host_enrollment.refuse_without_pin(host)
         except HostIdentityError as error:
             refusals[host] = error
@@ -235,7 +227,7 @@ def lock_single_host(host: Any, exclusive: bool) -> None:
 
 def _is_changed_by_newer_version(host: Any) -> bool:
     own = version.version_sort_key(version.get_running_version())
-    return () < own < version.version_sort_key(getattr(host.connector, "strongbox_version", ""))
+    return () < own < version.version_sort_key(get_connection_state(host).last_version)
 
 
 def report_downgrade(hosts: Sequence[Any], is_change: bool = False) -> None:
@@ -247,7 +239,7 @@ def report_downgrade(hosts: Sequence[Any], is_change: bool = False) -> None:
     newer = [*filter(_is_changed_by_newer_version, hosts)]
     if not newer:
         return
-    changed = {host.name: host.connector.strongbox_version for host in newer}
+    changed = {host.name: get_connection_state(host).last_version for host in newer}
     last = max(changed.values(), key=version.version_sort_key)
     names = " ".join(sorted(name for name, by in changed.items() if by == last))
     own = version.get_running_version()
@@ -259,7 +251,7 @@ def report_downgrade(hosts: Sequence[Any], is_change: bool = False) -> None:
     if is_change:
         warn_of_destructive_change(f"this run downgrades {names} from strongbox {last} to {own}")
         for host in newer:
-            host.connector.strongbox_is_downgraded = True
+            get_connection_state(host).is_downgraded = True
 
 
 def hosts_changed_by_operation(of: Any, operation: str) -> list[Any]:
@@ -274,7 +266,7 @@ def hosts_changed_by_operation(of: Any, operation: str) -> list[Any]:
 
 
 def _record_changes(of: Any) -> None:
-    pyinfra_patches._end_aborted_operations(hosts_changed_by_operation)
+    pyinfra_patches.end_aborted_operations(hosts_changed_by_operation)
     of.add_callback_handler(_VersionRecorder())
 
 
@@ -289,8 +281,8 @@ class _VersionRecorder(BaseStateCallback):
         outdated = [
             host
             for host in hosts_changed_by_operation(of, operation)
-            if hasattr(host.connector, "strongbox_lock_command")
-            and host.connector.strongbox_version != own_version
+            if get_connection_state(host).lock
+            and get_connection_state(host).last_version != own_version
             and not _keeps_newer_version(host)
         ]
         _run_on_all_hosts(partial(_record_version, own_version), outdated)
@@ -298,7 +290,7 @@ class _VersionRecorder(BaseStateCallback):
 
 def _keeps_newer_version(host: Any) -> bool:
     """An older version's unlock or renewal must not let its next deploy pass unapproved."""
-    is_downgraded = getattr(host.connector, "strongbox_is_downgraded", False)
+    is_downgraded = get_connection_state(host).is_downgraded
     return _is_changed_by_newer_version(host) and not is_downgraded
 
 
@@ -306,8 +298,8 @@ def _record_version(own_version: str, host: Any) -> None:
     """Have a host store the version, and wait for that: it may drop what is still unread when the
     run disconnects.
     """
-    host.connector.strongbox_version = own_version
-    command = host.connector.strongbox_lock_command
+    get_connection_state(host).last_version = own_version
+    command = get_connection_state(host).require_lock()
     command.seconds_left = _RECORD_WAIT_S
     reply: bytes | None = b""
     with suppress(FrameError, SSHException, OSError, EOFError):  # a barrier reports a lost lock
@@ -346,11 +338,11 @@ def _check_host_is_usable(host: Any) -> None:
         raise SessionError("it cannot be reached over SSH")
     tune_ssh_connection(host)
     _check_sudo(host)
-    os_release = getattr(host.connector, "strongbox_system", "")
+    os_release = get_connection_state(host).os_release
     if os_release and not find_distro(os_release):
         # Nothing is known about what such a host should have, and the other hosts are still
         # checked.
-        del host.connector.strongbox_system
+        get_connection_state(host).os_release = None
         raise SessionError(
             f"{explain_unsupported_hosts({host.name: os_release})[0]}, which is not supported: see "
             "`strongbox help support-matrix`"
@@ -377,9 +369,9 @@ def relock_after_reboot(host: Any) -> None:
 
 def share_host_lock(host: Any) -> None:
     """Let urgent runs work on a locked host, one at a time, until `reclaim_host_lock`."""
-    host.connector.strongbox_is_shared = True
+    get_connection_state(host).is_lock_shared = True
     with suppress(OSError, EOFError):  # the lock is lost, and reclaiming it deals with that
-        host.connector.strongbox_lock.sendall(b"share\n")
+        get_connection_state(host).require_lock().channel.sendall(b"share\n")
 
 
 def reclaim_host_lock(host: Any) -> None:
@@ -388,9 +380,9 @@ def reclaim_host_lock(host: Any) -> None:
     :raises LockHeldError: while another run works there.
     :raises SessionError: if a run that is not urgent has been there.
     """
-    shared = host.connector.strongbox_lock
+    shared = get_connection_state(host).require_lock().channel
     _acquire_host_lock(host, is_reclaimed=True)
-    host.connector.strongbox_is_shared = False
+    get_connection_state(host).is_lock_shared = False
     with suppress(OSError, EOFError):
         shared.close()
 
@@ -400,7 +392,7 @@ def resume_host_lock(host: Any) -> str:
 
     :return: what has happened instead, or an empty string.
     """
-    command = host.connector.strongbox_lock_command
+    command = get_connection_state(host).require_lock()
     command.seconds_left = UNANSWERED_S * 2
     reply: bytes | None = b""
     try:
@@ -414,7 +406,7 @@ def resume_host_lock(host: Any) -> str:
     if reply != b"resumed":
         other = escape_unprintable(reply[:_MAX_LINE].decode(errors="replace"))
         return f"another run has worked on {host.name} ({other.removeprefix('after ')})"
-    host.connector.strongbox_is_shared = False
+    get_connection_state(host).is_lock_shared = False
     return ""
 
 
@@ -439,15 +431,15 @@ def _start_and_read_line(host: Any, command: FramedCommand, stdin: str = "") -> 
 
 def _store_os_and_strongbox_version(host: Any, reply: str) -> None:
     system, *last = reply.split() or [":"]
-    host.connector.strongbox_system = system.replace(":", " ")
-    host.connector.strongbox_is_pinned = _PINNED in last
-    host.connector.strongbox_version = " ".join(word for word in last if word != _PINNED)
+    connection = get_connection_state(host)
+    connection.os_release = system.replace(":", " ")
+    connection.claims_pin = _PINNED in last
+    connection.last_version = " ".join(word for word in last if word != _PINNED)
 
 
 def _describe_run(host: Any) -> str:
     """Return what another operator is told about the run that holds a lock."""
-    options = getattr(getattr(host, "state", None), "strongbox_options", None)
-    names = [item.name.replace("_", "-") for item in getattr(options, "deploys", ()) if item.name]
+    names = [it.name.replace("_", "-") for it in get_run_state(host.state).deploys if it.name]
     return (
         f"{' and '.join(names) or 'a deploy'} since {time.strftime('%F %T', time.gmtime())} UTC by "
         f"{getpass.getuser()}@{socket.gethostname()}, process {os.getpid()}"
@@ -455,17 +447,16 @@ def _describe_run(host: Any) -> str:
 
 
 def _acquire_host_lock(host: Any, is_reclaimed: bool = False) -> None:
+    connection = get_connection_state(host)
     if not is_reclaimed:
         if _get_ssh_transport(host) is None:
             return
-        host.connector.strongbox_run = _describe_run(host)
+        connection.lock_owner = _describe_run(host)
     mode = " reclaim" if is_reclaimed else " urgent" if is_urgent_run() else ""
     command = FramedCommand(_HOLD_LOCK + mode, reads_stdin=True, lingers=False)
-    first = _start_and_read_line(host, command, f"{host.connector.strongbox_run}\n")
+    first = _start_and_read_line(host, command, f"{connection.lock_owner}\n")
     if held := re.fullmatch("held ([0-9]+) (.*)", first):
-        host.connector.strongbox_lock = command.channel  # keep a reference, or paramiko closes it
-        host.connector.strongbox_lock_command = command
-        host.connector.strongbox_holder = held[1]
+        connection.lock, connection.lock_holder_pid = command, held[1]
         _store_os_and_strongbox_version(host, held[2])
         return
     with closing(command):

@@ -1,4 +1,4 @@
-"""Carries every command and upload of a run over SSH, in place of pyinfra's connector methods.
+"""Carries every command and upload of a run over SSH, for `ssh.connector.StrongboxConnector`.
 
 Each command is framed (`ssh_frame`) and has a sudo invocation of its own (`sudo`), so that sudo
 logs each step. A call's arguments and reply travel through TLS (`host.tls_tunnel`). A shell command
@@ -20,7 +20,7 @@ import shlex
 import ssl
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
@@ -33,10 +33,9 @@ from paramiko import SSHException
 from pyinfra.api.command import StringCommand
 from pyinfra.api.output import echo
 from pyinfra.api.util import get_file_io
-from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine, make_unix_command, write_stdin
 
-from strongbox.engine import pyinfra_patches, sudo
+from strongbox.engine import sudo
 from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.call_format import (
     NEW_HOST,
@@ -76,23 +75,6 @@ _TIMED_OUT = 124
 _MAX_CLAIM = 200
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME. A host's wrong clock must not lock the operator out.
 _IGNORE_DATES = 0x200000
-
-
-def use_ssh_channel(host: Any) -> None:
-    """Send a host's commands and uploads through this module, if it is an SSH host."""
-    if isinstance(getattr(host, "connector", None), SSHConnector):
-        pyinfra_patches.replace_ssh_commands(
-            host.connector, partial(_run_command, host), partial(_upload_file, host)
-        )
-
-
-def limit_ssh_channel(host: Any, applies: Callable[[], bool]) -> None:
-    """Leave a host's commands and uploads to pyinfra whenever *applies* returns False."""
-    host.connector.strongbox_applies = applies
-
-
-def _is_left_to_pyinfra(host: Any) -> bool:
-    return not getattr(host.connector, "strongbox_applies", lambda: True)()
 
 
 def start_command(host: Any, command: FramedCommand, options: Mapping[str, Any]) -> None:
@@ -156,32 +138,34 @@ def _start(host: Any, command: FramedCommand, options: Mapping[str, Any]) -> Non
         command.start(transport, line)
 
 
-def _run_command(
+def list_unframed_options(options: Mapping[str, Any]) -> list[str]:
+    """Return those of pyinfra's options for a command that cannot work with a frame."""
+    return [*filter(options.get, _UNFRAMED_OPTIONS)]
+
+
+def explain_unframed_refusal(host: Any, options: Mapping[str, Any]) -> str:
+    """Return why a command with such options must not run, or an empty string if it may.
+
+    :raises HostIdentityError: if the host does not match its pin.
+    """
+    if options.get("_stdin") or (options.get("_sudo") and sudo.uses_password(host)):
+        option = list_unframed_options(options)[0]
+        return f"{option} cannot be used with stdin or a sudo password: leave it out"
+    try:
+        require_identity(host)
+    except FrameError as error:
+        return str(error) or INCOMPLETE
+    return ""
+
+
+def run_command(
     host: Any,
     command: StringCommand | str,
-    print_output: bool = False,
-    print_input: bool = False,
-    **options: Any,
+    print_output: bool,
+    print_input: bool,
+    options: Mapping[str, Any],
 ) -> tuple[bool, CommandOutput]:
     """Run a command as ``SSHConnector.run_shell_command`` does."""
-    if _is_left_to_pyinfra(host) and not isinstance(command, BaseCallCommand):
-        plain: Callable[..., tuple[bool, CommandOutput]] = SSHConnector.run_shell_command
-        return plain(host.connector, command, print_output, print_input, **options)
-    # Calls never need these options, which a folder's config.py may set for all commands.
-    unframed = (
-        [] if isinstance(command, BaseCallCommand) else [*filter(options.get, _UNFRAMED_OPTIONS)]
-    )
-    if unframed and (options.get("_stdin") or (options.get("_sudo") and sudo.uses_password(host))):
-        reason = f"{unframed[0]} cannot be used with stdin or a sudo password: leave it out"
-        return False, CommandOutput([OutputLine("stderr", reason)])
-    if unframed:
-        try:
-            require_identity(host)
-        except FrameError as error:
-            return False, CommandOutput([OutputLine("stderr", str(error))])
-        return SSHConnector.run_shell_command(
-            host.connector, StringCommand(command), print_output, print_input, **options
-        )
     if print_input:
         echo(f"{host.print_prefix}>>> {StringCommand(command)}", err=True)
     shell = options.get("_shell_executable", "sh")
@@ -354,14 +338,11 @@ def _to_output(status: int, stdout: list[str], stderr: list[str]) -> CommandOutp
     )
 
 
-def _upload_file(host: Any, source: Any, path: str) -> None:
+def upload_file(host: Any, source: Any, path: str) -> None:
     """Write a file as the SSH user, as ``SSHConnector._put_file`` does.
 
     SFTP would fail if the login prints anything. No sudo is involved, so nothing is recorded.
     """
-    if _is_left_to_pyinfra(host):
-        SSHConnector._put_file(host.connector, source, path)  # type: ignore[no-untyped-call]
-        return
     command = FramedCommand(f"cat >{shlex.quote(path)}", reads_stdin=True, lingers=False)
     with get_file_io(source) as file, closing(command):
         try:

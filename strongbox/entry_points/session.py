@@ -21,7 +21,7 @@ from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.sshuserclient.client import get_ssh_config
 from pyinfra.context import ctx_host
 
-from strongbox.engine import host_enrollment, host_identity, pyinfra_patches, ssh_channel
+from strongbox.engine import host_enrollment, host_identity, pyinfra_patches
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.operations import (
     Commands,
@@ -31,13 +31,13 @@ from strongbox.engine.operations import (
     once_per_run,
     require_fact,
 )
-from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
+from strongbox.engine.run_options import SessionError, get_run_options
 from strongbox.engine.run_session import lock_single_host, relock_after_reboot, report_downgrade
+from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from strongbox.engine.ssh.known_hosts import load_known_hosts
 from strongbox.entry_points.host.service_probe import has_python
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
-from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.pki import ca_passphrase
 from strongbox.runtime import confirmation_prompt
 from strongbox.runtime.approval_token import print_token_or_require_approval
@@ -93,13 +93,13 @@ def protect_secret_files(cluster: Cluster, only_warn: bool) -> None:
 
 
 def _read_run_options() -> None:
-    if hasattr(state, "strongbox_cluster"):
+    if get_run_state().cluster is not None:
         raise SessionError(
             "this inventory declares a whole cluster, whose roles `strongbox run site` applies: "
             "use the entry points in a project without strongbox's config.py or Kafka's groups"
         )
     disable_core_dumps()
-    replace_pyinfra_handler()  # if strongbox was imported before pyinfra set it
+    pyinfra_patches.replace_interrupt_handler()  # if strongbox was imported before pyinfra set it
     ca_passphrase.pop_passphrase_from_environ(ca_passphrase.DEFAULT_VARIABLE)
     pyinfra_patches.silence_duplicate_tracebacks()
     if pyinfra.is_cli:
@@ -118,25 +118,19 @@ def _read_run_options() -> None:
     if "skip_hosts" in inventory.get_override_data():  # type: ignore[no-untyped-call]
         raise SessionError("skip_hosts is for a whole cluster's deploys: use --exclude here")
     refuse_empty_options(inventory)
-    state.strongbox_options = RunOptions(  # type: ignore[attr-defined]
+    get_run_state().options = RunOptions(
         dry=bool(options.get("dry")),
         json=bool(options.get("json_output")),
         yes=bool(options.get("yes")),
     )
     if pyinfra.is_cli:
-        _plan_entry_points()
+        # Also with -y, to find destructive changes in time.
+        pyinfra_patches.always_plan(host.state, lambda: _is_in_entry_point(host))
         pyinfra_patches.call_after_plan(print_token_or_require_approval)
 
 
-def _plan_entry_points() -> None:
-    """Plan the entry points' operations even with ``-y``, to find destructive changes in time."""
-    run = host.state
-
-    def should_check_for_changes() -> bool:
-        data = host.get_deploy_data()  # type: ignore[no-untyped-call]
-        return run.check_for_changes or _MARKER in data
-
-    run.should_check_for_changes = should_check_for_changes  # type: ignore[method-assign]
+def _is_in_entry_point(target: Any) -> bool:
+    return _MARKER in target.get_deploy_data()
 
 
 def _parse_command_line() -> dict[str, Any]:
@@ -175,7 +169,7 @@ def _secure_connection(target: Any) -> None:
     if isinstance(target.connector, SSHConnector):
         _require_known_host_key(target)
         _check_jump_hosts(target)
-        ssh_channel.limit_ssh_channel(target, lambda: _MARKER in target.get_deploy_data())
+        get_connection_state(target).is_channel_used = lambda: _is_in_entry_point(target)
 
 
 def _open_session(target: Any, exclusive: bool) -> None:
@@ -250,7 +244,8 @@ def _keep_lock(target: Any) -> None:
     """Take the lock again if one of the project's operations has reconnected, as after a reboot."""
     if not (state.is_executing and is_host_lock_lost(target)):
         return
-    if target.connector.strongbox_lock.get_transport() is target.connector.client.get_transport():
+    lock = get_connection_state(target).require_lock()
+    if lock.channel.get_transport() is target.connector.client.get_transport():
         raise host_error(
             "this run's lock is gone, so another run may be active: make sure that none is, then "
             "run again"

@@ -38,12 +38,11 @@ def _format_message() -> str:
     return f"interrupted: {_CONSEQUENCES[-1]}\n"
 
 
-def replace_pyinfra_handler() -> None:
-    """Call `exit_on_interrupt` if this process is pyinfra's command, and still has its handler."""
-    if getattr(signal.getsignal(signal.SIGINT), "__module__", "") == "pyinfra_cli.main":
-        _reset_inherited_state()
-        with suppress(ValueError):  # not in the main thread
-            exit_on_interrupt(atexit._run_exitfuncs)  # the project's own, as under pyinfra
+def take_over_signals() -> None:
+    """Call `exit_on_interrupt` in a process that another program has started, such as pyinfra."""
+    _reset_inherited_state()
+    with suppress(ValueError):  # not in the main thread
+        exit_on_interrupt(atexit._run_exitfuncs)  # the project's own, as under pyinfra
 
 
 def _reset_inherited_state() -> None:

@@ -74,7 +74,7 @@ def read_answer_for_pyinfra() -> str:
 def _replace_pyinfra_prompts() -> None:
     """Give pyinfra's own prompts the rules of strongbox's. ``-v`` and single roles use them."""
     pyinfra_patches.replace_prompt_input(read_answer_for_pyinfra)
-    pyinfra_patches._wrap_prompt(lambda ask: partial(_ask_for_pyinfra, ask))
+    pyinfra_patches.wrap_prompt(lambda ask: partial(_ask_for_pyinfra, ask))
 
 
 def _ask_for_pyinfra(ask: Callable[[str], bool], message: str) -> bool:
@@ -111,11 +111,7 @@ def confirm_at_first_change(step: Callable[[], str]) -> None:
             raise PyinfraError(refusal)
 
     require_confirmation(confirm)
-    for steps in state.ops.values():
-        for operation in steps.values():
-            operation.command_generator = partial(
-                _confirm_before_commands, operation.command_generator
-            )
+    pyinfra_patches.wrap_planned_commands(state, lambda it: partial(_confirm_before_commands, it))
 
 
 def _confirm_before_commands(commands: Callable[[], Iterator[Any]]) -> Iterator[Any]:

@@ -5,9 +5,8 @@ migration or takeover has got.
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import cast
 
-from pyinfra import host, inventory, logger, state
+from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine import run_options, run_session
@@ -16,6 +15,7 @@ from strongbox.engine.file_plan import PathKind
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import get_path_states, once_per_run
 from strongbox.engine.run_options import is_essential_run
+from strongbox.engine.run_state import get_run_state
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
@@ -95,13 +95,20 @@ def _warn_of_overridden_config_dicts() -> None:
         logger.warning(line)
 
 
+def get_declared_cluster() -> Cluster:
+    """Return the cluster that `strongbox.runtime.preflight` has validated for this run."""
+    cluster = get_run_state().cluster
+    assert isinstance(cluster, Cluster)
+    return cluster
+
+
 def get_cluster_in_current_phase(without: Collection[str] = ()) -> Cluster:
     """Return the declared cluster, with the phase of any KRaft migration or takeover read from the
     hosts.
 
     :param without: hosts that cannot be inspected.
     """
-    declared = cast(Cluster, state.strongbox_cluster)  # type: ignore[attr-defined]
+    declared = get_declared_cluster()
     if declared.joins:
         from strongbox.wiring.phases.takeover_status import with_adoption_phase  # slow to import
 

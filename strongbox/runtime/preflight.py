@@ -22,9 +22,11 @@ from strongbox.engine import approval, host_enrollment, host_identity, pyinfra_p
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import collect_next_steps, fail_at_end
 from strongbox.engine.pyinfra_patches import Function
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_options import get_run_options
+from strongbox.engine.run_state import RunOptions, get_run_state
 from strongbox.engine.settings import SettingsError
-from strongbox.engine.ssh import client, known_hosts
+from strongbox.engine.ssh import client
+from strongbox.engine.ssh.connector import StrongboxConnector
 from strongbox.inventory import file_reader
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.deploy_target import list_target_hosts
@@ -48,7 +50,11 @@ from strongbox.runtime import (
     run_reporter,
 )
 from strongbox.runtime.command_form import follow_command_line
-from strongbox.runtime.deploy_startup import announce_or_refuse_skipping, require_identity_to_unlock
+from strongbox.runtime.deploy_startup import (
+    announce_or_refuse_skipping,
+    get_declared_cluster,
+    require_identity_to_unlock,
+)
 from strongbox.runtime.empty_options import refuse_empty_options
 from strongbox.runtime.host_selection import validate_selection
 from strongbox.runtime.process_secrets import (
@@ -81,8 +87,7 @@ def install_pyinfra_hooks() -> None:
     Also disables core dumps, and makes Ctrl-C exit with 130 instead of 0, and SIGTERM with 143.
     """
     disable_core_dumps()
-    pyinfra_patches.replace_known_hosts_reader(known_hosts.load_known_hosts)
-    client.install_ssh_client()
+    StrongboxConnector.install_client()
     file_reader.patch_inventory_reader()
     pyinfra_patches.speed_up_planning()
     pyinfra_patches.silence_duplicate_tracebacks()
@@ -110,12 +115,12 @@ def _check_and_connect(
     context.with_resource(set_operator_deploy_tag(Path(operations[0]).name if operations else ""))
     _register_final_messages(state, context, at_exit)
     deploys = deploys_on_command_line.load_deploy_needs(operations)
-    state.strongbox_options = None  # tells `get_run_options` that config.py was read
+    get_run_state().has_hooks = True
     has_own_deploy = any(deploy.name for deploy in deploys)
     has_own_group = not state.inventory.groups.keys().isdisjoint(GROUPS)
     if has_own_deploy or has_own_group:
         _validate_options_and_inventory(state, deploys)
-        if state.strongbox_options.is_essential:
+        if get_run_options().is_essential:
             _leave_out_unreachable_hosts(state, reporter)
     if reporter and state.should_raise_failed_hosts:
         state.should_raise_failed_hosts = reporter.wrap_failure_prompt(
@@ -133,8 +138,7 @@ def _register_final_messages(state: Any, context: click.Context, at_exit: ExitSt
     """Have the run end with its next steps, and then with the errors of `fail_at_end`."""
     steps = collect_next_steps(state)
     at_exit.callback(_print_next_steps, state, steps)
-    state.strongbox_failures = []
-    context.call_on_close(partial(_exit_for_failures, state.strongbox_failures))
+    context.call_on_close(partial(_exit_for_failures, get_run_state().failures))
     context.call_on_close(at_exit.close)
 
 
@@ -147,23 +151,22 @@ def _plan_and_report(
     try:
         can_diff, *rest = plan(state, *arguments, **options)
     except ConnectError:  # hosts outside --limit are connected only when the deploy begins
-        if not hasattr(state, "strongbox_cluster"):
+        if get_run_state().cluster is None:
             raise
-        absent = state.strongbox_options.absent
+        absent = get_run_options().absent
         down = [host for host in state.inventory if not (host.connected or host.name in absent)]
         raise _make_unreachable_error(state, down, reporter) from None
     except host_identity.HostIdentityError as error:
-        if not hasattr(state, "strongbox_cluster"):
+        if get_run_state().cluster is None:
             raise
-        cluster, deploys = state.strongbox_cluster, state.strongbox_options.deploys
+        cluster, deploys = get_declared_cluster(), get_run_options().deploys
         advice = format_skip_advice(cluster, deploys, error.reasons).removeprefix(". ")
         raise PreflightError(f"{error}\n    {advice}".rstrip()) from None
-    verdict = getattr(state, "strongbox_verdict", None)
-    if verdict is not None:
-        sys.exit(verdict)
+    if (exit_code := get_run_state().exit_code) is not None:
+        sys.exit(exit_code)
     if reporter:
         return reporter.show_plan_and_confirm(can_diff), *rest
-    if hasattr(state, "strongbox_cluster"):  # single roles arrange for this themselves
+    if get_run_state().cluster is not None:  # single roles arrange for this themselves
         approval_token.print_token_or_require_approval()
     return can_diff, *rest
 
@@ -198,7 +201,7 @@ def _leave_out_unreachable_hosts(state: Any, reporter: RunReporter | None) -> No
 
     For a renewal, a locked host that cannot prove its identity is down too.
     """
-    cluster, options = state.strongbox_cluster, state.strongbox_options
+    cluster, options = get_declared_cluster(), get_run_options()
     hosts = [host for host in state.inventory if host.name not in options.absent]
     state.pool.map(lambda host: host.connect(), hosts)
     down = [host for host in hosts if not host.connected]
@@ -216,8 +219,9 @@ def _leave_out_unreachable_hosts(state: Any, reporter: RunReporter | None) -> No
         if down:
             raise _make_unreachable_error(state, down, reporter)
         raise PreflightError(str(host_enrollment.merge_refusals([*locked.values()])))
-    state.strongbox_cluster, state.limit_hosts = cluster, selected
-    state.strongbox_options = replace(options, absent=absent)
+    run = get_run_state()
+    run.cluster, run.options = cluster, replace(options, absent=absent)
+    state.limit_hosts = selected
     _report_hosts_left_out([*locked], [host.name for host in down], reporter)
     fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
     fail_at_end(format_catch_up_step(cluster, options.deploys, is_essential=True))
@@ -235,7 +239,7 @@ def _report_hosts_left_out(
 
 
 def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) -> None:
-    """Validate the options and the inventory, and store the declared cluster in pyinfra's `state`.
+    """Validate the options and the inventory, and store the declared cluster in the `RunState`.
 
     :raises PreflightError: if an option or the inventory is refused.
     """
@@ -393,8 +397,9 @@ def _store_cluster_and_options(
     *,
     is_essential: bool,
 ) -> None:
-    state.strongbox_cluster = cluster
-    state.strongbox_options = RunOptions(
+    run = get_run_state()
+    run.cluster = cluster
+    run.options = RunOptions(
         dry=bool(params.get("dry")),
         json=bool(params.get("json_output")),
         absent=cluster.excluded_down_hosts,
@@ -463,9 +468,8 @@ def _make_unreachable_error(
     names = sorted(host.name for host in hosts)
     causes = {name: reporter.causes.get(name, ()) if reporter else () for name in names}
     message = run_output_lines.format_abort_message(causes, "cannot be reached", False)
-    cluster = getattr(state, "strongbox_cluster", None)
-    if cluster is not None:
-        message += format_skip_advice(cluster, state.strongbox_options.deploys, names)
+    if get_run_state().cluster is not None:
+        message += format_skip_advice(get_declared_cluster(), get_run_options().deploys, names)
     return PreflightError(message)
 
 

@@ -18,6 +18,7 @@ from pyinfra.api.operation import operation
 from strongbox.engine.file_plan import ProcedurePhase
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, barrier, make_properties_probe, require_fact
+from strongbox.engine.run_state import get_run_state
 
 FILE = "/etc/strongbox/unfinished-step"
 Phase = TypeVar("Phase", bound=ProcedurePhase)
@@ -113,7 +114,7 @@ def _update_record(command: str, note: list[str], next_step: str = "") -> Comman
     + next_step: what the run ends with, once the command has succeeded
     """
     if state.is_executing:
-        state.strongbox_failure_note = note  # type: ignore[attr-defined]
+        get_run_state().failure_note = note
     if command:
         yield StringCommand(command)
     if state.is_executing and next_step:

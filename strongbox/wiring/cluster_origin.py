@@ -19,6 +19,7 @@ from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.run_session import hosts_changed_by_operation
+from strongbox.engine.run_state import get_connection_state
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import trust_anchor
@@ -82,7 +83,7 @@ def confirm_origin(cluster: Cluster, skipped: Collection[str]) -> set[str]:
 
 def _has_earlier_history(cluster: Cluster, name: str) -> bool:
     """Return whether an earlier release has changed a host, or it is older than the CAs."""
-    last = getattr(inventory.get_host(name).connector, "strongbox_version", None)  # only over SSH
+    last = get_connection_state(inventory.get_host(name)).last_version  # only over SSH
     # The version of a copy without Git has no sort key.
     is_known = last in {get_running_version(), *_read_record(cluster, FIRST_RELEASE)}
     if last and not is_known and version_sort_key(last) <= _LAST_EARLIER_RELEASE:

@@ -35,14 +35,15 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need roo
 PLANTED = b"p" * 64
 ERASE = "deploys/erase_volumes.py"
 _UPDATE_HEADERS = """\
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.volumes.keys import snapshot_restore
 from strongbox.wiring.host_context import volumes_by_host
 
 connect_and_lock_hosts()
 snapshot_restore.ensure_volumes_mounted = lambda **_: None  # it needs a device mapper
-snapshot_restore.open_restored_volumes(volumes_by_host(state.strongbox_cluster)[host.name])
+snapshot_restore.open_restored_volumes(volumes_by_host(get_run_state().cluster)[host.name])
 """
 
 

@@ -49,9 +49,9 @@ server.shell(commands={})
 """
 AS_SITE = """\
 from dataclasses import replace
-from pyinfra import state
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.deploy_needs import DeployNeeds
-state.strongbox_options = replace(state.strongbox_options, deploys=(DeployNeeds(name="site"),))
+get_run_state().options = replace(get_run_state().options, deploys=(DeployNeeds(name="site"),))
 """
 
 

@@ -28,7 +28,6 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.connectors.ssh_util import load_key_with_certificate
 from pyinfra.connectors.sshuserclient import client as ssh_client
 
-from strongbox.engine import pyinfra_patches
 from strongbox.engine.ssh import algorithms
 from strongbox.engine.ssh.config import (
     DEFAULT_IDENTITY_FILES,
@@ -54,14 +53,8 @@ _POLICY = ssh_client.get_missing_host_key_policy
 _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requested strict checking")
 
 
-def install_ssh_client() -> None:
-    """Replace pyinfra's SSH client and host key policy with those of this module."""
-    # pyinfra chooses a policy only for the jump hosts that it reaches without OpenSSH.
-    pyinfra_patches.replace_ssh_client(OpenSshClient, lambda _: _StrictHostKeyPolicy())
-    pyinfra_patches.check_host_keys_by_default()
-    pyinfra_patches.replace_jump_host_client(_LimitedClient)
-    pyinfra_patches.allow_ssh_login_in_fips_mode()
-    # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
+def remember_usual_agent() -> None:
+    """Save ``SSH_AUTH_SOCK``, which pyinfra changes while it connects with a host's own agent."""
     OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
 
 
@@ -76,10 +69,10 @@ def kill_pending_proxies() -> None:
 def _get_host_key_policy(checking: str) -> Any:
     """Return the policy for unknown host keys."""
     policy = _POLICY(checking)  # type: ignore[no-untyped-call]
-    return _StrictHostKeyPolicy() if isinstance(policy, ssh_client.StrictPolicy) else policy
+    return StrictHostKeyPolicy() if isinstance(policy, ssh_client.StrictPolicy) else policy
 
 
-class _StrictHostKeyPolicy(ssh_client.StrictPolicy):
+class StrictHostKeyPolicy(ssh_client.StrictPolicy):
     """Rejects an unknown host key, naming the ``known_hosts`` files that the SSH configuration
     selected.
     """
@@ -89,7 +82,7 @@ class _StrictHostKeyPolicy(ssh_client.StrictPolicy):
         raise SSHException(f"No host key for {hostname} found in known_hosts (looked in {files})")
 
 
-class _LimitedClient(ssh_client.SSHClient):
+class LimitedClient(ssh_client.SSHClient):
     """pyinfra's SSH client, with only the weak algorithms that the SSH configuration names."""
 
     def connect(self, hostname: str, **options: Any) -> None:  # type: ignore[override]
@@ -136,7 +129,7 @@ class _LimitedClient(ssh_client.SSHClient):
         return parsed
 
 
-class OpenSshClient(_LimitedClient):
+class OpenSshClient(LimitedClient):
     """pyinfra's SSH client, configured through ``ssh -G``. The inventory overrides the SSH
     configuration.
     """

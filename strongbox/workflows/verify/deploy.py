@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from gevent.pool import Group
 from pyinfra import host, inventory, logger, state
@@ -29,6 +28,7 @@ from strongbox.engine.operations import (
     write_file_command,
 )
 from strongbox.engine.run_options import get_run_options
+from strongbox.engine.run_state import get_run_state
 from strongbox.roles.volumes.names import MAIN
 from strongbox.workflows.verify import canary_crash_proof, evaluate, tls_port_crypto_assets
 from strongbox.workflows.verify.canary_crash_proof import CrashTestBroker
@@ -60,7 +60,7 @@ def verify_cluster(
 ) -> None:
     """Verify the cluster, and print and store the report once. Call on every reachable host.
 
-    The run's exit code is left in ``state.strongbox_verdict``. With ``--limit`` the report covers
+    The run's exit code is left in `RunState.exit_code`. With ``--limit`` the report covers
     only the selected hosts.
 
     :param unreachable: the reason why each other host cannot be inspected, by host name.
@@ -182,8 +182,7 @@ def _evaluate_and_report(
             console = Console(highlight=False, width=None if sys.stdout.isatty() else 160)
             print_report(report, console, every=state.print_noop_info)
     logger.info(f"--> Report: {report_dir}/report.html")
-    run: Any = state
-    run.strongbox_verdict = report.exit_code
+    get_run_state().exit_code = report.exit_code
 
     def write_metrics(name: str) -> None:
         own = [answer for answer in answers if answer.host == name]

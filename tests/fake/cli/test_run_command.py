@@ -109,10 +109,11 @@ from pyinfra.api import operation
 from pyinfra.api.exceptions import OperationError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import show_diff
+from strongbox.engine.run_state import get_run_state
 
 @operation()
 def advise():
-    if not (state.is_executing or state.strongbox_options.dry):
+    if not (state.is_executing or get_run_state().options.dry):
         return
     host.log("reason: run `strongbox run unlock`")
     show_diff("file", [], ["# strongbox run unlock opens INVENTORY"])

@@ -13,10 +13,11 @@ CONFIRMATIONS = {
     "volumes_wipe_confirm": "zk1.fake.test:SERIAL",
 }
 PRINT = f"""\
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 for key in {[*CONFIRMATIONS]}:
     role, field = key.split("_", 1)
-    print(key, "is", repr(getattr(getattr(state.strongbox_cluster.nodes[host.name], role), field)))
+    print(key, "is", repr(getattr(getattr(get_run_state().cluster.nodes[host.name], role), field)))
 """
 
 

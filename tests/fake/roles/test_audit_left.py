@@ -6,15 +6,16 @@ from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer
 
 REMOVE = """\
-from pyinfra import host, state
+from pyinfra import host
 
+from strongbox.engine.run_state import get_run_state
 from strongbox.roles.audit.operations import remove_unused_tls_files
 from strongbox.roles.audit.role import AuditHostRole
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
-here = get_host_context(state.strongbox_cluster, host.name)
+here = get_host_context(get_run_state().cluster, host.name)
 remove_unused_tls_files(node=here.get_role(AuditHostRole).host)
 """
 KEYS = "/srv/strongbox/kafka/host-audit-tls"

@@ -4,14 +4,15 @@ from strongbox.engine.host.probe_dispatcher import END
 from tests.fake.conftest import ended
 
 DEPLOY = """
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.common.service_accounts import refuse_unfit_accounts
 from strongbox.roles.common.deploy import install_packages_and_accounts
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
-context = get_host_context(state.strongbox_cluster, host.name)
+context = get_host_context(get_run_state().cluster, host.name)
 if {precheck}:
     refuse_unfit_accounts(host.name, context.host_prerequisites.accounts)
 install_packages_and_accounts(context.host_prerequisites)

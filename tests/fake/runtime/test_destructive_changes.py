@@ -124,8 +124,6 @@ def test_change_is_marked_and_needs_the_token_of_its_plan(
 def _marks_a_change(node):
     if isinstance(node, ast.keyword):
         return node.arg == "is_destructive"
-    if isinstance(node, ast.Constant):  # `report_change` also accepts a text with the mark
-        return str(node.value).endswith(" (destructive)")
     return isinstance(node, ast.Name) and node.id == "warn_of_destructive_change"
 
 

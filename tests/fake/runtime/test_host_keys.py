@@ -26,9 +26,9 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="files on hosts belong
 # Declares a store of each kind, and records each command with its stdin and its output.
 DEPLOY = """
 import datetime, os, signal
-from pyinfra import host as local, state
+from pyinfra import host as local
 from strongbox.engine.operations import once_per_run
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions, get_run_state
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
 from strongbox.pki import certificate_profiles as profiles
 from strongbox.roles.tls.rotation import deploy, expiry_recovery
@@ -48,7 +48,7 @@ def run_and_record(command, run=local.connector.run_shell_command, **options):
     return succeeded, output
 
 local.connector.run_shell_command = run_and_record
-state.strongbox_options = RunOptions(dry={dry})
+get_run_state().options = RunOptions(dry={dry})
 once_per_run("now", lambda: datetime.datetime.now(datetime.UTC) - datetime.timedelta({days_ago}))
 names = "payments", "kafka1.test"
 stores = dict(

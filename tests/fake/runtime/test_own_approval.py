@@ -14,17 +14,18 @@ from tests.support.recorded.unapproved import READING_SCRIPTS, select_changing
 REFUSAL = "need their own approval"
 # Of the real deploy, only the steps that recorded hosts can complete.
 AS_RENEWAL = """\
-from pyinfra import state
-state.strongbox_options = replace(state.strongbox_options, is_essential=True)
+from strongbox.engine.run_state import get_run_state
+get_run_state().options = replace(get_run_state().options, is_essential=True)
 cluster = begin_deploy()"""
 NEWER = """\
 from pyinfra import host, state
 from dataclasses import replace
 from pyinfra.operations import server
 from strongbox.engine.run_session import connect_and_lock_hosts
+from strongbox.engine.run_state import get_connection_state, get_run_state
 for it in state.inventory:
-    it.connector.strongbox_version = "2999.1.1.1+gaaaaaaaa"
-state.strongbox_options = replace(state.strongbox_options, is_essential=host.data.x_essential)
+    get_connection_state(it).last_version = "2999.1.1.1+gaaaaaaaa"
+get_run_state().options = replace(get_run_state().options, is_essential=host.data.x_essential)
 connect_and_lock_hosts()
 server.shell("do-the-work")
 """

@@ -182,10 +182,11 @@ def test_connectors_are_applied_through_the_other_workers(inventory, pyinfra, wo
 def test_a_worker_does_not_restart_while_another_is_skipped(inventory, pyinfra, workers, tmp_path):
     deploy = tmp_path / "roll.py"
     deploy.write_text(
-        "from pyinfra import host, state\n"
+        "from pyinfra import host\n"
+        "from strongbox.engine.run_state import get_run_state\n"
         "from strongbox.roles.connect.deploy import roll_workers\n"
         "from strongbox.wiring import get_host_context\n"
-        "roll_workers(get_host_context(state.strongbox_cluster, host.name).workers, bool)\n"
+        "roll_workers(get_host_context(get_run_state().cluster, host.name).workers, bool)\n"
     )
     inventory.data("connect2")["fake_responses"] = {"probe_worker": answer({"running": True})}
     result = pyinfra(inventory, str(deploy), "-y", *skip("connect1"))

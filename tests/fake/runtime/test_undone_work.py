@@ -17,13 +17,14 @@ NOT_BACK = {".wait_until_broker_ready": problem("kafka did not come back")}
 READY = {".wait_until_": answer(None)}
 # The hosts have what is declared, except for what a test's deploy changes in `files`.
 AS_DECLARED = """
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 from strongbox.deploys import unlock
 from strongbox.engine.file_plan import ManagedFile, PathKind, PathState
 from strongbox.wiring import get_host_context, missed_work
 
 def get_path_states(paths):
-    managed = get_host_context(state.strongbox_cluster, host.name).managed_files_and_dirs
+    managed = get_host_context(get_run_state().cluster, host.name).managed_files_and_dirs
     files = {{it.path: it for it in managed if isinstance(it, ManagedFile)}}
     files.pop({missing!r}, None)
     return {{path: PathState(PathKind.FILE, sha256=it.sha256) for path, it in files.items()}}

@@ -9,14 +9,15 @@ from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer, problem
 
 TRY = """
-from pyinfra import host, state
+from pyinfra import host
 from pyinfra.operations import server
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 from strongbox.wiring.prechecks.host_self_test import self_test_new_host
 
 connect_and_lock_hosts()
-self_test_new_host(get_host_context(state.strongbox_cluster, host.name))
+self_test_new_host(get_host_context(get_run_state().cluster, host.name))
 server.shell(name="The next step", commands=["true"])
 """
 ROOT, UNIT = "/srv/strongbox/kafka", "/etc/systemd/system/kafka.service"

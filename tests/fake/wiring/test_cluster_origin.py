@@ -16,8 +16,9 @@ EARLIER, FIRST = "2027.1.2.175943+g638c391", "2027.2.1.5+g0123456"
 DEPLOY = """
 from pyinfra import inventory
 from pyinfra.operations import server
+from strongbox.engine.run_state import get_connection_state
 from strongbox.runtime.deploy_startup import begin_deploy
-inventory.get_host("@fake/kafka3").connector.strongbox_version = {version!r}
+get_connection_state(inventory.get_host("@fake/kafka3")).last_version = {version!r}
 {steps}
 """
 CHANGE = "begin_deploy()\nserver.shell('true')"
@@ -81,9 +82,9 @@ def test_takeover_deletes_only_its_own_record(run, recorded):
     del recorded.inventory.groups["zookeepers"]
     recorded.inventory.everywhere(kafka_joins=JOINS)
     steps = (  # without `begin_deploy`, which asks the brokers for the takeover's phase
-        "from pyinfra import state\n"
+        "from strongbox.engine.run_state import get_run_state\n"
         "from strongbox.wiring.cluster_origin import plan_origin_update\n"
-        "plan_origin_update(state.strongbox_cluster)\nserver.shell('true')"
+        "plan_origin_update(get_run_state().cluster)\nserver.shell('true')"
     )
     result, found = run(FIRST, steps=steps)
     assert ended(result, 0) and found == {"first-release"}

@@ -6,14 +6,15 @@ from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer
 
 DEPLOY = """
-from pyinfra import host, state
+from pyinfra import host
 from strongbox.engine.operations import once_per_run
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.wiring.prechecks import hybrid_key_exchange_precheck
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
-here = get_host_context(state.strongbox_cluster, host.name)
+here = get_host_context(get_run_state().cluster, host.name)
 once_per_run("lockouts", lambda: hybrid_key_exchange_precheck.refuse_key_exchange_lockouts(here))
 hybrid_key_exchange_precheck.try_new_tls_clients(here)
 """

@@ -10,13 +10,14 @@ from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer
 
 DEPLOY = """
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.wiring.prechecks import java_change_precheck
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
-context = get_host_context(state.strongbox_cluster, host.name)
+context = get_host_context(get_run_state().cluster, host.name)
 unit, java = context.node.unit, context.java
 java_change_precheck.require_java_or_packages(host.name, unit, java, context.host_prerequisites)
 java_change_precheck.try_new_java(unit, java)

@@ -11,13 +11,14 @@ from tests.support.hosts.call_replies import answer
 from tests.support.recorded.revocations import JOINS
 
 TRY = """
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
 from strongbox.wiring.prechecks.host_self_test import self_test_new_host
 
 connect_and_lock_hosts()
-self_test_new_host(get_host_context(state.strongbox_cluster, host.name))
+self_test_new_host(get_host_context(get_run_state().cluster, host.name))
 """
 ROOT, UNIT = "/srv/strongbox/kafka", "/etc/systemd/system/kafka.service"
 

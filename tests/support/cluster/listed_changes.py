@@ -19,10 +19,12 @@ class _Recorder(logging.Handler):
     def emit(self, record):
         from pyinfra import host, state
 
+        from strongbox.engine.run_options import get_run_options
+
         change = getattr(record, "change", None)
         if change is None or (change.former and record.getMessage().endswith(change.former)):
             return
-        if host.in_op and not (state.is_executing or state.strongbox_options.dry):
+        if host.in_op and not (state.is_executing or get_run_options().dry):
             return  # the run's own plan
         step = " ".join(state.op_meta[host.current_op_hash].names) if host.in_op else ""
         where = "" if change.is_cluster_wide else host.name

@@ -20,13 +20,14 @@ from tests.support.local.local_keys import LocalVolume, formatted, local
 VOLUME = "zk1/main"
 
 _COMPLETE = """\
-from pyinfra import host, state
+from pyinfra import host
+from strongbox.engine.run_state import get_run_state
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.volumes.keys.deploy import ensure_recovery_keys_and_backups
 from strongbox.wiring.host_context import volumes_by_host
 
 connect_and_lock_hosts()
-ensure_recovery_keys_and_backups(volumes_by_host(state.strongbox_cluster)[host.name], {})
+ensure_recovery_keys_and_backups(volumes_by_host(get_run_state().cluster)[host.name], {})
 """
 
 # A fake sudo that redirects /etc/strongbox, both in arguments and in code on stdin, and applies

@@ -2,14 +2,13 @@
 
 # What deploys/site.py does for a host's stores.
 DEPLOY = """
-from pyinfra import state
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions, get_run_state
 from strongbox.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores
 from strongbox.pki.settings import TlsSettings
 
-state.strongbox_options = RunOptions(dry={dry})
+get_run_state().options = RunOptions(dry={dry})
 settings = TlsSettings.load({{"tls_ca_dir": {ca!r}}})
 stores = {{{base!r}: StoreSpec(certificate_profiles.broker_internal("payments", "kafka1.test"))}}
 host = HostCertificates("@local", "payments", "kafka1.test", "java", settings, "root", stores)

@@ -11,11 +11,12 @@ from functools import partial
 from pathlib import Path
 
 import gevent
-from pyinfra import inventory, state
+from pyinfra import inventory
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.operations import once_per_run
+from strongbox.engine.run_state import get_run_state
 from strongbox.roles.kafka.host.broker_probe import DynamicSetting, ObservedBroker
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.kafka.host.resync_disk_space import ResyncEstimate
@@ -82,7 +83,7 @@ class _Cluster:
         name, text = full_name.removeprefix("@fake/"), str(command)
         if (part := self.now["fails"].get(name)) and part in text:
             return False, CommandOutput([OutputLine("stderr", f"{part} failed")])
-        lines = self.reply(name, get_host_context(state.strongbox_cluster, full_name), text)
+        lines = self.reply(name, get_host_context(get_run_state().cluster, full_name), text)
         self.file.write_text(json.dumps(self.now))
         if lines is None:
             return False, CommandOutput([OutputLine("stderr", f"{name}: did not come back")])

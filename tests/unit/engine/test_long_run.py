@@ -18,7 +18,8 @@ from strongbox.engine import long_run, run_options, run_session
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
 from strongbox.engine.operations import is_host_lock_lost
-from strongbox.engine.run_options import RunOptions, SessionError
+from strongbox.engine.run_options import SessionError
+from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from strongbox.roles.tls.host.run_lock import is_locked
 from strongbox.services.start_failure import StartCommand
 from strongbox.services.systemd_commands import start_unit_commands
@@ -45,11 +46,12 @@ def runs(tmp_path, monkeypatch):
 
     def begin(name, **needs):
         host, deploys = connect(), (DeployNeeds(name=name, **needs),)
-        host.state.strongbox_options = RunOptions(deploys=deploys, is_essential=name == "unlock")
+        run = get_run_state(host.state)
+        run.options = RunOptions(deploys=deploys, is_essential=name == "unlock")
         host.connector.connect = lambda: vars(host.connector).update(
             client=connect().connector.client
         )
-        monkeypatch.setattr(run_options, "state", host.state)
+        monkeypatch.setattr(run_options, "get_run_state", lambda: run)
         run_session._acquire_host_lock(host)
         return host
 
@@ -90,7 +92,7 @@ def test_one_urgent_run_at_a_time_is_admitted_and_waited_for(runs, name, monkeyp
             runs.begin("unlock")
         pause = SimpleNamespace(sleep=lambda _: _disconnect(urgent))
         monkeypatch.setattr(long_run, "gevent", pause)
-    assert urgent.connector.strongbox_lock.closed
+    assert get_connection_state(urgent).lock.channel.closed
     with pytest.raises(SessionError, match=r"holds the lock .*move-partitions"):
         runs.begin(name)
 
@@ -100,14 +102,16 @@ def test_urgent_run_stays_protected_when_the_long_run_is_killed(runs):
     until(lambda: not runs.is_changing(), "the shared lock")
     runs.begin("unlock")
     _disconnect(move)
-    until(lambda: not Path(f"/proc/{move.connector.strongbox_holder}").exists(), "its end")
+    until(
+        lambda: not Path(f"/proc/{get_connection_state(move).lock_holder_pid}").exists(), "its end"
+    )
     assert not runs.is_free()
 
 
 def test_request_that_spans_heartbeats_arrives_whole(runs, monkeypatch, tmp_path):
     script = run_session._HOLD_LOCK.replace(f"-t {run_session._BEAT_S}", "-t 0.01")
     monkeypatch.setattr(run_session, "_HOLD_LOCK", script.replace("/etc/strongbox", str(tmp_path)))
-    command = runs.begin("move_partitions").connector.strongbox_lock_command
+    command = get_connection_state(runs.begin("move_partitions")).lock
     command.send(b"res")
     assert [command.read_line() for _ in range(3)] == [b""] * 3
     command.send(b"ume\n")
@@ -170,7 +174,7 @@ def test_commit_is_not_recorded_on_a_host_whose_lock_is_lost(runs):
     )
     recorder._write = written.append
     site.state.activate_host(site)
-    site.connector.strongbox_lock_command.close()
+    get_connection_state(site).lock.close()
     recorder.operation_end(site.state, "")
     assert written == []
 
@@ -232,7 +236,7 @@ def test_wait_admits_nobody_while_another_host_of_the_run_works(runs, monkeypatc
     site, looks = runs.begin("site"), count()
 
     class Busy:
-        name, connector = "kafka2", None
+        name = "kafka2"
 
         @property
         def executing_op_hash(self):

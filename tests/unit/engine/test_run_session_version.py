@@ -11,7 +11,7 @@ from paramiko import SSHException
 from strongbox import version
 from strongbox.engine import run_options, run_session
 from strongbox.engine.operations import is_host_lock_lost
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from tests.support.hosts.ssh_host import SshHost
 
 OURS, LATER = "2026.3.1.5+gaaaaaaaa", "2026.10.1.5+gbbbbbbbb"
@@ -40,7 +40,9 @@ def test_lock_process_stores_the_version_and_returns_it_to_the_next_run(tmp_path
 class Host:
     def __init__(self, name, last="", lock=None):
         self.name = name
-        self.connector = SimpleNamespace(strongbox_version=last, strongbox_lock_command=lock)
+        self.connector_data = {}
+        connection = get_connection_state(self)
+        connection.last_version, connection.lock = last, lock
 
 
 @pytest.mark.parametrize(
@@ -102,8 +104,9 @@ def slow_host(tmp_path, monkeypatch, stray_output):
     script = script.replace("(umask", f"({stray_output}; sleep 0.2; umask")
     monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
     with closing(SshHost(tmp_path / "host")) as server:
-        server.host.state.strongbox_options = RunOptions()
-        monkeypatch.setattr(run_options, "state", server.host.state)
+        run = get_run_state(server.host.state)
+        run.options = RunOptions()
+        monkeypatch.setattr(run_options, "get_run_state", lambda: run)
         run_session._acquire_host_lock(server.host)
         yield server.host
 

@@ -13,6 +13,7 @@ from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.run_options import SessionError
+from strongbox.engine.run_state import get_connection_state
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from tests.support.engine.host_functions import Colour, Order, Point, echo, fail, repeat
 from tests.support.execution.daemon import Daemon
@@ -74,7 +75,7 @@ def test_login_script_output_is_not_mistaken_for_command_output(connect, login):
     assert run(server, "cat; echo d >&2", _stdin="e") == (True, ["e"], ["d"])
     assert host_call(echo, ORDER).run_on(server.host) == ORDER
     begin(server)
-    assert re.fullmatch(r"[a-z]+ [\d.]*", server.host.connector.strongbox_system)
+    assert re.fullmatch(r"[a-z]+ [\d.]*", get_connection_state(server.host).os_release)
 
 
 def test_output_of_a_login_scripts_background_job_does_not_corrupt_a_call(connect):
@@ -107,7 +108,7 @@ def test_lock_works_with_login_script_output_and_refuses_a_second_run(
     monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
     first, second = (connect(name, login=LOGINS["no line end"]) for name in ("a", "b"))
     run_session._acquire_host_lock(first.host)
-    holder = first.host.connector.strongbox_holder
+    holder = get_connection_state(first.host).lock_holder_pid
     with pytest.raises(
         SessionError, match=f"^b: another run .* held here by process {holder}"
     ) as raised:
@@ -131,7 +132,7 @@ def test_idle_timeout_of_the_login_shell_does_not_end_the_lock(
     monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
     host = connect(login=login).host
     run_session._acquire_host_lock(host)
-    assert host.connector.strongbox_lock_command.read_line() == b""  # a heartbeat
+    assert get_connection_state(host).lock.read_line() == b""  # a heartbeat
     assert run_session.resume_host_lock(host) == ""
 
 

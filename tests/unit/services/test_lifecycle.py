@@ -8,7 +8,6 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host, ctx_state
 
-from strongbox.engine import operations
 from strongbox.engine.file_plan import StartAction
 from strongbox.services import lifecycle
 from strongbox.services.host.service_state import ServiceState
@@ -64,7 +63,6 @@ class Run:
 @pytest.fixture
 def run(monkeypatch):
     made = Run()
-    monkeypatch.setattr(operations, "state", SimpleNamespace())  # holds `once_per_run`'s values
     monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
     monkeypatch.setattr(lifecycle, "report_change", lambda change: made.events.append(str(change)))
     for query in ("read_cached_or_recheck", "get_cached_or_query", "query_uncached"):

@@ -11,7 +11,8 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 import strongbox
-from strongbox.engine import operations, run_options, run_session
+from strongbox.engine import operations, run_session
+from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.hardening.facts import make_kernel_probe
 from strongbox.roles.hardening.files import render_needrestart_override
@@ -57,7 +58,7 @@ def test_unsupported_systems_are_refused_in_one_error_that_lists_the_supported_o
 def test_verify_continues_without_a_host_with_an_unsupported_system(monkeypatch):
     with Run({}) as run:
         runs(run, **{NAMES[0]: "rhel:8.10", NAMES[1]: "debian:13"})
-        run.state.strongbox_options = run_options.RunOptions()
+        get_run_state().options = RunOptions()
         # runs() has already stored the operating systems, which _check_sudo would read.
         monkeypatch.setattr(run_session, "_check_sudo", lambda _: None)
         for name in NAMES:
@@ -101,10 +102,10 @@ def test_host_info_command_reads_os_release_and_tolerates_its_absence():
     for command in (script, script.replace("/etc/os-release", "/no/file")):
         for shell in ("sh", "bash"):
             done = subprocess.run([shell, "-c", command], capture_output=True, text=True)
-            host = SimpleNamespace(connector=SimpleNamespace())
+            host = SimpleNamespace(connector_data={})
             run_session._store_os_and_strongbox_version(host, done.stdout)
             is_known = command is script
-            assert bool(host.connector.strongbox_system.strip()) == is_known, (shell, done)
+            assert bool(get_connection_state(host).os_release.strip()) == is_known, (shell, done)
 
 
 def test_apport_is_masked_before_the_core_pattern_is_set():

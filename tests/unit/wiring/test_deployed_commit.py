@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions
 from strongbox.wiring.prechecks import deployed_commit, stale_folder
 
 _CLOCK = itertools.count(1_800_000_000, 60)

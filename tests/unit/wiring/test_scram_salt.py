@@ -2,7 +2,6 @@
 
 import pyrage
 import pytest
-from pyinfra import state
 
 from strongbox.pki import trust_anchor
 from strongbox.pki.ca_lifecycle import create_initial_cas
@@ -39,7 +38,6 @@ def create_ca(cluster, names=(CaName.CLUSTER, CaName.CLIENTS)):
 
 
 def derive(cluster, monkeypatch):
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     return select_credentials_to_send(get_host_context(cluster, "node1").broker)[SLOT]
 
 

@@ -36,8 +36,7 @@ ROOT = signing_ca.root("Bank root", NOW - 9 * DAY)
 ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 # What deploys/site.py does for a host's stores.
 DEPLOY = """
-from pyinfra import state
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions, get_run_state
 from strongbox.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.deploy import deploy_key_and_trust_stores, clean_up_stores_and_check_csrs
@@ -46,7 +45,7 @@ from strongbox.roles.tls.operations import write_key_and_trust_stores
 from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions
 from strongbox.pki.settings import TlsSettings
 
-state.strongbox_options = RunOptions(dry={dry})
+get_run_state().options = RunOptions(dry={dry})
 spec = certificate_profiles.broker_client_listener(
     "payments", {hostname!r}, ["10.0.0.1"], {names!r}
 )

@@ -7,12 +7,11 @@ from functools import partial
 
 import click
 import pytest
-from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.state import State
 from pyinfra.context import ctx_state
 
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions, get_run_state
 from strongbox.engine.settings import SettingsError
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import CaError, RotationStage
@@ -120,8 +119,6 @@ def test_expiry_recovery_is_refused_while_the_cluster_is_available(
     rotation = replace(replaced.rotation, settings=RotateSettings.load({"rotate": "recover"}))
 
     def outlook():
-        # A run caches what it reads in pyinfra's state, which is global to the process.
-        monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
         with Run({}) as run, run.on(KAFKA):
             expiry_recovery.plan_expiry_recovery(rotation, lambda: serves)
 
@@ -202,6 +199,6 @@ def test_renew_command_names_the_inventory_in_a_hosts_greenlet():
     """click's context belongs to the main greenlet."""
     forecast = CaRotationForecast({}, {}, 1, ("strongbox clients renew -i INVENTORY",))
     with ctx_state.use(State()):
-        state.strongbox_options = RunOptions(inventory="prod.py")
+        get_run_state().options = RunOptions(inventory="prod.py")
         commands = plan_table.list_client_renew_commands({CaName.CLIENTS: forecast})
     assert commands == ["strongbox clients renew -i prod.py"]

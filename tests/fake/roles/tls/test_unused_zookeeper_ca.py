@@ -15,9 +15,9 @@ from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.tls.rotation import deploy
 from strongbox.wiring.host_context import build_rotation_hosts
 from dataclasses import replace
-from pyinfra import state
+from strongbox.engine.run_state import get_run_state
 connect_and_lock_hosts()
-hosts = build_rotation_hosts(state.strongbox_cluster)
+hosts = build_rotation_hosts(get_run_state().cluster)
 hosts = replace(hosts, needs_restart_to_load_keystores=lambda name: False)
 deploy.run_create_cas_step(hosts, deploy.plan_cert_rotation(hosts))
 """

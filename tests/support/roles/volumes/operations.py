@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any
 
-import pyinfra
 from pyinfra.api import Config, Inventory, State
 from pyinfra.api.connect import connect_all
 from pyinfra.api.state import StateStage
@@ -82,8 +81,6 @@ class Run:
         state.is_executing = self.executing
         self.stack.enter_context(ctx_host.use(inventory.get_host(NAME)))
         clear_fact_cache()
-        # `once` caches on the proxy, which outlives the state behind it.
-        pyinfra.state.__dict__.pop("_strongbox_shared", None)
         return self
 
     def __exit__(self, *_error: object) -> None:

@@ -15,6 +15,7 @@ import pytest
 from strongbox.engine.ssh import client as ssh_client
 from strongbox.engine.ssh import known_hosts
 from strongbox.engine.ssh.client import OpenSshClient
+from strongbox.engine.ssh.connector import StrongboxConnector
 from strongbox.engine.ssh.login_failures import advise_on_login_failure
 from strongbox.engine.ssh.transport import LimitedTransport
 from strongbox.operator_io.errors import OperatorError
@@ -352,7 +353,7 @@ def test_rsa_certificate_is_not_signed_with_sha1_for_an_old_openssh(site):
 @needs_sha1
 def test_the_same_holds_without_the_ssh_program(site, monkeypatch):
     monkeypatch.setenv("PATH", str(site.home))
-    ssh_client.install_ssh_client()
+    StrongboxConnector.install_client()
     site.outer.only = OLD
     site.configure(route="ProxyJump outer")
     more = {"_pyinfra_ssh_strict_host_key_checking": "yes"}

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa
 from strongbox.engine.ssh import client as ssh_client
 from strongbox.engine.ssh import known_hosts
 from strongbox.engine.ssh.client import OpenSshClient
+from strongbox.engine.ssh.connector import StrongboxConnector
 
 
 @pytest.fixture(autouse=True)
@@ -147,7 +148,7 @@ def test_configured_identity_is_offered_first_from_the_agent(home, monkeypatch):
     process = int(agent.stdout.partition("SSH_AGENT_PID=")[2].partition(";")[0])
     try:
         monkeypatch.setenv("SSH_AUTH_SOCK", str(home / "agent"))
-        ssh_client.install_ssh_client()
+        StrongboxConnector.install_client()
         keys = [new_key(home, "a"), new_key(home, "b"), new_key(home, "c", "rsa")]
         certificate = sign(home, "c")
         subprocess.run(["ssh-add", "-q", *keys], check=True)
@@ -264,7 +265,7 @@ with paramiko.SSHClient() as client:
     "start",
     [
         "",
-        "from strongbox.engine.ssh import client; client.install_ssh_client()",
+        "from strongbox.engine.ssh import connector; connector.StrongboxConnector.install_client()",
         "import pyinfra_cli.main, strongbox",
     ],
     ids=["paramiko alone fails", "cluster", "another project"],
@@ -374,7 +375,7 @@ def test_unknown_jump_host_is_refused_without_the_ssh_program_too(home, servers,
     file = configure(home, f"{text}Host 127.0.0.1\n ProxyJump jump\n")
     (home / "known").write_text(f"[127.0.0.1]:{host.port} {host.known}")
     monkeypatch.setenv("PATH", str(home))
-    ssh_client.install_ssh_client()
+    StrongboxConnector.install_client()
     with pytest.raises(paramiko.SSHException, match="No host key for"):
         connect(home, host.port, _pyinfra_ssh_config_file=str(file))
 

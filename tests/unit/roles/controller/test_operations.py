@@ -6,7 +6,6 @@ from importlib import import_module
 from unittest.mock import MagicMock
 
 import pytest
-from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
@@ -114,7 +113,6 @@ def test_start_is_refused_if_most_controllers_lost_their_data_even_while_a_leade
         for name in NAMES
     }
     seen[NAMES[2]] = observed_controller(NAMES[2])
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         with pytest.raises(OperationError, match="a majority of the controllers has lost its data"):
@@ -126,7 +124,6 @@ def test_new_controllers_start_while_the_running_one_cannot_be_queried_yet(monke
     seen[NAMES[0]] = observed_controller(NAMES[0], None, askable=False)
     begun = []
     monkeypatch.setattr(ServiceLifecycle, "start_stopped", lambda *_, **more: begun.append(more))
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         deploy.start_stopped(CONTROLLERS, lambda: True, lambda _: False)
@@ -265,7 +262,6 @@ def test_metadata_lag_check_fails_without_an_active_controller():
 
 
 def test_active_controller_restarts_last_even_if_leadership_moves(monkeypatch):
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     turns, active = [], NAMES[0]
     for _ in NAMES:
         leader = CONTROLLERS[active].settings.id
@@ -283,7 +279,6 @@ def test_unresponsive_controller_is_marked_as_not_serving_for_the_restart_order(
     monkeypatch.setattr(
         lifecycle, "choose_next_servers_to_restart", lambda of: candidates.extend(of) or NAMES[:1]
     )
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: observed_controller(name, replace(WELL, leader=1001)) for name in NAMES}
     texts[NAMES[2]] = replace(observed_controller(NAMES[2], None), silent=True)
     with Run(of(texts)) as run, run.on(NAMES[0]):
@@ -302,7 +297,6 @@ def test_new_controller_id_that_is_already_a_node_id_is_refused():
 
 def test_rollback_refuses_to_wipe_only_some_of_the_controllers(monkeypatch):
     """They remain from a run that was killed before it had stopped them."""
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: observed_controller(name) for name in NAMES}
     with Run(of(texts), limit=[NAMES[0]]) as run, run.on(NAMES[0]):
         clear_fact_cache()
@@ -324,7 +318,6 @@ def test_controller_data_is_wiped_even_without_a_systemd_unit():
 
 def test_controllers_that_may_own_the_metadata_are_not_wiped(monkeypatch):
     """As after the last phase, when all machines were reinstalled and kept their volumes."""
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     texts = {name: observed_controller(name, None, running=False) for name in NAMES}
     with Run(of(texts)) as run, run.on(NAMES[0]):
         clear_fact_cache()

@@ -11,7 +11,7 @@ import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError, NoCredentialsError
 from botocore.stub import ANY, Stubber
 
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions
 from strongbox.roles.ebs import aws_client, operations, reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_error_messages import AwsError, explain_aws_error, make_aws_error

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.call_codec import decode_reply
@@ -316,7 +315,6 @@ def test_planning_does_not_wait_for_a_broker_that_cannot_be_probed(
         lifecycle, "ensure_service_started", lambda **arguments: started.append(arguments)
     )
     monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(answers(dict.fromkeys(NAMES, silent)), executing=False) as run, run.on(NAMES[0]):
         deploy.start_stopped_brokers(nodes, lambda _: due, lambda _: usable, lambda _: False)
     (arguments,) = started
@@ -415,7 +413,6 @@ def planned(
     partitions: Sequence[str],
     limit: Sequence[str] | None = None,
 ) -> None:
-    state.__dict__.pop("_strongbox_shared", None)
     with Run(answers(seen, partitions), executing=False, limit=limit) as run, run.on(NAMES[0]):
         deploy._check_planned_restarts(seen, nodes, lambda _: True)
 
@@ -423,7 +420,6 @@ def planned(
 def test_active_controller_restarts_last(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: outdated(node) for name, node in nodes.items()}
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
         turns = [KAFKA.host_at_restart_position(nodes, NAMES, turn) for turn in range(len(NAMES))]
@@ -439,7 +435,6 @@ def test_broker_that_systemd_is_starting_is_included_in_the_rolling_restart(
     monkeypatch.setattr(lifecycle, "restart_if_outdated", lambda of, **_: turns.append(of))
     monkeypatch.setattr(lifecycle, "barrier", lambda **_: None)
     monkeypatch.setattr(lifecycle, "ensure_keystores_loaded", lambda **_: None)
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node) for name, node in nodes.items()}
     seen[NAMES[0]] = observed(nodes[NAMES[0]], running=False, under_way=under_way)
     with Run(answers(seen), executing=False) as run, run.on(NAMES[0]):
@@ -451,7 +446,6 @@ def test_broker_that_systemd_is_starting_is_included_in_the_rolling_restart(
 def test_broker_that_crashes_before_its_rolling_restart_is_waited_for(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch, since: dict[str, bool]
 ) -> None:
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node) for name, node in nodes.items()}
     seen[NAMES[0]] = observed(nodes[NAMES[0]], **since)
     with Run(answers(seen)) as run:
@@ -464,7 +458,6 @@ def test_broker_that_crashes_before_its_rolling_restart_is_waited_for(
 def test_broker_stopped_before_its_rolling_restart_stays_down(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node, running=name != NAMES[0]) for name, node in nodes.items()}
     with Run(answers(seen)) as run:
         assert (
@@ -478,7 +471,6 @@ def test_broker_that_was_starting_and_became_controller_restarts_last(
 ) -> None:
     seen = {name: outdated(node) for name, node in nodes.items()}
     starting = outdated(nodes[NAMES[0]], running=False, under_way=True)
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     monkeypatch.setattr(
         lifecycle.ServiceLifecycle, "observe_all", lambda *_: seen | {NAMES[0]: starting}
     )
@@ -490,7 +482,6 @@ def test_next_broker_to_restart_is_chosen_among_the_given_hosts(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A deploy may restart some brokers first, and others later."""
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: outdated(node) for name, node in nodes.items()}
     with Run(answers(seen, described())) as run, run.on(NAMES[0]):
         first = KAFKA.host_at_restart_position(nodes, NAMES, 0)
@@ -505,7 +496,6 @@ def test_stopped_broker_is_marked_as_not_serving_for_the_restart_order(
     monkeypatch.setattr(
         lifecycle, "choose_next_servers_to_restart", lambda of: candidates.extend(of) or NAMES[:1]
     )
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node, running=name != NAMES[2]) for name, node in nodes.items()}
     with Run(answers(seen, described()), executing=False) as run, run.on(NAMES[0]):
         KAFKA.host_at_restart_position(nodes, NAMES, 0)

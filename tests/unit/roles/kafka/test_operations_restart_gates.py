@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from pyinfra import state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.roles.kafka import operations
@@ -36,7 +35,6 @@ ONE_EMPTY = CURRENT | {FIRST: observed(BROKERS[FIRST], running=False, has_data=F
 @pytest.fixture(autouse=True)
 def _new_run(monkeypatch):
     monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
 
 
 def restart(run, name=FIRST, **options):

@@ -4,7 +4,7 @@ import base64
 from dataclasses import replace
 
 import pytest
-from pyinfra import logger, state
+from pyinfra import logger
 
 from strongbox.engine.file_plan import TakeoverPhase
 from strongbox.roles.kafka import operations
@@ -26,7 +26,6 @@ EXPOSED = [
 @pytest.fixture
 def sync(tmp_path, monkeypatch):
     """Runs the operation. Returns its commands, and all the stdin that it has for the host."""
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     file = tmp_path / "billing"
     file.touch(0o600)
     file.write_text(PASSWORD)

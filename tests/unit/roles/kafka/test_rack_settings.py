@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from pyinfra import state
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.engine.settings import SettingsError
@@ -80,7 +79,6 @@ def test_restart_batch_leaves_enough_brokers_to_create_a_topic():
 def test_no_broker_is_the_controller_once_all_have_migrated_to_kraft(
     monkeypatch, has_quorum, leader
 ):
-    monkeypatch.setitem(vars(state), "_strongbox_shared", {})  # what `once` has computed
     nodes = brokers()
     seen = {name: observed(node, has_quorum=has_quorum) for name, node in nodes.items()}
     nodes = {name: replace(node, quorum=in_kraft().quorum) for name, node in nodes.items()}

@@ -3,7 +3,6 @@
 from unittest.mock import Mock
 
 import pytest
-from pyinfra import state
 from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.connectors.util import CommandOutput, OutputLine
@@ -23,7 +22,6 @@ CURRENT = {**QUIET, "packages": [], "java": False, "problem": ""}
 
 def done(monkeypatch, found, after=QUIET, reboot=False, executing=True):
     """Return the operation's steps in order; *after* is the host's state after the update."""
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     steps, checks = [], []
 
     def opens():
@@ -81,7 +79,6 @@ def test_requested_reboot_also_applies_to_an_up_to_date_host(monkeypatch):
 
 
 def test_host_that_could_stop_alone_is_not_rebooted_if_its_batch_cannot(monkeypatch):
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     monkeypatch.setattr(operations, "query_uncached", lambda *_: PendingUpdates(**CURRENT))
     node = PatchTarget("kafka", "/usr/bin/java", True, gate=Mock(), check=Mock(), opens=list)
     placement = ReplicaPlacement({name: set() for name in NAMES})

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from pyinfra import logger
 
-from strongbox.engine.run_options import RunOptions
+from strongbox.engine.run_state import RunOptions
 from strongbox.pki import certificate_profiles, cluster_cas, keystores
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.private_keys import spki_sha256

@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import islice
 
 import pytest
-from pyinfra import inventory, state
+from pyinfra import inventory
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
@@ -77,7 +77,6 @@ def test_stale_certificate_after_a_restart_is_an_error():
 
 @pytest.mark.parametrize("running", [True, False])
 def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, running):
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     step = {"service": ZOOKEEPER, "hosts": ENSEMBLE, "stores_change": False}
     seen = {name: observed_server(name) for name in NAMES}
     with Run(of(seen)) as run, run.on(NAMES[0]):
@@ -92,7 +91,6 @@ def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, ru
 
 
 def test_the_leader_restarts_last(monkeypatch):
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     first_leads = zip(NAMES, reversed(NAMES), strict=True)
     seen = {name: observed_server(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
@@ -106,7 +104,6 @@ def test_the_leader_restarts_last(monkeypatch):
 def test_leader_reloads_certificates_last(monkeypatch):
     """A server that does not reload them is restarted."""
     turns = []
-    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     monkeypatch.setattr(lifecycle, "loop_with_barriers", lambda found, _: turns.extend(found) or ())
     first_leads = zip(NAMES, reversed(NAMES), strict=True)
     seen = {name: observed_server(other) for name, other in first_leads}
@@ -125,7 +122,6 @@ def test_restart_that_would_lose_the_quorum_is_refused_during_planning(monkeypat
     monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
 
     def refused(seen, limit=None):
-        monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
         with Run(of(seen), executing=False, limit=limit) as run, run.on(NAMES[0]):
             deploy._check_changes_are_safe(*deploy._observe_ensemble(ENSEMBLE), ENSEMBLE)
 
