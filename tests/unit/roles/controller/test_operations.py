@@ -9,6 +9,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine.run_state import get_run_state
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.controller import deploy, operations
 from strongbox.roles.controller.files import expected_start_digests
@@ -261,13 +262,13 @@ def test_metadata_lag_check_fails_without_an_active_controller():
         operations.check_metadata_lag(NAMES[1], "kafka-controller", CONTROLLERS[NAMES[1]].quorum)
 
 
-def test_active_controller_restarts_last_even_if_leadership_moves(monkeypatch):
-    turns, active = [], NAMES[0]
+def test_active_controller_restarts_last_even_if_leadership_moves():
+    turns, active, computed = [], NAMES[0], {}
     for _ in NAMES:
         leader = CONTROLLERS[active].settings.id
         texts = {name: observed_controller(name, replace(WELL, leader=leader)) for name in NAMES}
         with Run(of(texts)) as run, run.on(NAMES[0]):
-            clear_fact_cache()
+            get_run_state().computed = computed  # all turns are of one run
             turns.append(CONTROLLER.host_at_restart_position(CONTROLLERS, NAMES, len(turns)))
         # While the first restarts, one that has not restarted yet becomes active.
         active = next(name for name in reversed(NAMES) if name != turns[0])

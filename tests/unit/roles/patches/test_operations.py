@@ -7,6 +7,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
+from strongbox.engine.host_identity import set_pin
 from strongbox.roles.patches import operations
 from strongbox.roles.patches.host.pending_updates import PendingUpdates
 from strongbox.roles.patches.operations import PatchTarget, check_patching_is_safe, install_updates
@@ -109,6 +110,8 @@ def test_reboot_wait_ends_when_the_boot_id_changes(monkeypatch, boots, is_back, 
     host = Mock(
         connected=True, **{"connect.side_effect": lambda **_: setattr(host, "connected", 1)}
     )
+    host.connector_data = {}
+    set_pin(host, None)
     host.run_shell_command.side_effect = [
         (bool(boot), CommandOutput([OutputLine("stdout", line) for line in answer(boot)]))
         for boot in boots

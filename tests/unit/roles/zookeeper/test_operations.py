@@ -9,6 +9,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.file_plan import StartAction
+from strongbox.engine.run_state import get_run_state
 from strongbox.roles.zookeeper import deploy
 from strongbox.roles.zookeeper.files import expected_start_digests
 from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
@@ -83,8 +84,10 @@ def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, ru
         clear_fact_cache()
         commands = ensure_keystores_loaded._inner(**step, differs=lambda *_: "an old certificate")
         _nothing, _restart, failing_wait = islice(commands, 3)
+        computed = get_run_state().computed
     seen[NAMES[0]] = replace(observed_server(NAMES[0], stores="f" * 64), running=running)
     with Run(of(seen)) as run:
+        get_run_state().computed = computed  # the retry is in the same run
         _start, wait = run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None)
         assert wait == failing_wait.get_raw_value()
         assert run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None) == []
