@@ -7,6 +7,7 @@ import re
 
 import gevent
 import pytest
+from pyinfra.connectors.ssh import SSHConnector
 
 from strongbox.engine import run_session, ssh_channel, ssh_frame, sudo
 from strongbox.engine.call_format import HostCallError
@@ -349,7 +350,7 @@ def test_host_call_payload_is_encrypted_in_sudo_recordings_even_outside_a_deploy
     connect, in_operation
 ):
     server, call = connect(), host_call(echo, ORDER)
-    del server.host.connector.run_shell_command
+    server.host.connector.__class__ = SSHConnector
     if in_operation:
         assert CallCommand(call).execute(server.host.state, server.host, {"_sudo": True})[0]
     else:
