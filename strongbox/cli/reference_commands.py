@@ -148,7 +148,7 @@ def _print_matching_rows(
 @json_option
 @_search_words_argument
 def checks(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
-    """List or search the checks of deploys/verify.py.
+    """List or search the checks of a verification.
 
     Shows each check with its claim and the compliance requirements that it is evidence of. With
     words, shows the checks that contain every WORD, ignoring case.

@@ -33,6 +33,7 @@ from strongbox import version
 from strongbox.engine import approval, pyinfra_patches
 from strongbox.engine.operations import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
+from strongbox.engine.run_state import get_run_state
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.progress import (
     is_progress_enabled,
@@ -284,7 +285,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             for line in self.withheld:  # no execution follows
                 print_message(line)
             self._print_plan()
-        if hasattr(state, "strongbox_cluster"):
+        if get_run_state().cluster is not None:
             approval_token.print_token_or_require_approval()
         if not (dry or as_json or yes):
             self._ask_for_confirmation(self._has_changes())
@@ -301,7 +302,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def _hide_plan(self) -> None:
         """Leave it to the execution to print each step, once."""
-        state.strongbox_is_plan_hidden = True  # type: ignore[attr-defined]
+        get_run_state().is_plan_hidden = True
         self.details.clear()
         self.announced.clear()
 
@@ -505,7 +506,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             message = self._format_abort_message(
                 [host.name for host in state.failed_hosts], "failed"
             )
-        for line in getattr(state, "strongbox_failure_note", ()):
+        for line in get_run_state().failure_note:
             print_message(rewrite_commands(line), "yellow")
         print_message(f"stopped: {rewrite_commands(message)}", "red")
 

@@ -196,7 +196,7 @@ def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
         lockout_warnings = [] if plaintext else _find_kafka_4_lockouts(hosts, responses)
     usage_records = [item for item in responses.values() if isinstance(item, UsageLog)]
     unknown = [
-        f"{name} reported no usage: {item or 'it does not record usage: run deploys/site.py'}"
+        f"{name} reported no usage: {item or 'it does not record usage: run `strongbox run site`'}"
         for name, item in responses.items()
         if not isinstance(item, UsageLog)
     ]

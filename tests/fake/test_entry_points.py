@@ -565,7 +565,6 @@ from strongbox.entry_points import session
 connector = object.__new__(SSHConnector)
 connector.data = {"ssh_config_file": "ssh_config", "ssh_hostname": "a"}
 session._require_known_host_key = lambda _: None
-session.ssh_channel.limit_ssh_channel = lambda *_: None
 session._secure_connection(Of(connector=connector))
 """
     project.refuses(code, "unknown key of the jump host outer", "may just have added it")

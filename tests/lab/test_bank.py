@@ -139,7 +139,7 @@ def test_internal_cas_are_rotated_under_load_without_restart(bank: Bank) -> None
         with bank.under_load():
             waiting = failure_output(bank.cluster.python(*rotate))
             assert "cluster-g2.offered.crt" in waiting
-            assert "rotate_siem_trusts=cluster-g2" in waiting
+            assert "--rotate-siem-trusts cluster-g2" in waiting
             bank.siem.trust(bank.ca_dir / "cluster-g1.crt", bank.ca_dir / "cluster-g2.offered.crt")
             bank.run("rotate_certs", "--data", "rotate_siem_trusts=cluster-g2")
             bank.siem.trust(bank.ca_dir / "cluster-g2.crt")

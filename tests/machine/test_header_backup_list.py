@@ -167,7 +167,7 @@ def test_keys_of_a_confirmed_backup_are_retired(volume, tmp_path, monkeypatch, i
         with pytest.raises(OperatorError, match="cannot be authenticated"):
             run(volume)
     update_header_of_snapshot(replace(executor, warn=warnings.append))
-    assert is_killed or "volumes_reencrypt_confirm" in warnings[0]
+    assert is_killed or "--volumes-reencrypt-confirm" in warnings[0]
     executor.fetch_and_pin_header()
     assert opens(volume.device, PLANTED) and listed(volume).read() == {}
     run(volume)
@@ -262,7 +262,7 @@ def test_older_backup_is_listed_by_a_run_or_restored_with_the_printed_command(co
     refusal = controller.pyinfra(deploy, status=1)
     assert f"is not listed in {anchor}" in refusal and not opens(volume.device, current)
     options = shlex.split(re.search(r"To confirm: .*unlock\.py (.*)", refusal)[1])
-    assert "volumes_reencrypt_confirm" in controller.pyinfra(deploy, *options)
+    assert "--volumes-reencrypt-confirm" in controller.pyinfra(deploy, *options)
     assert opens(volume.device, current)
     controller.pyinfra(controller.complete)
     assert not opens(volume.device, current)

@@ -29,7 +29,7 @@ deliver()
 UNLOCKED = """
 from pyinfra import host
 from pyinfra.operations import files, server
-from strongbox.engine.ssh_channel import use_ssh_channel
+from strongbox.engine.ssh.connector import use_ssh_channel
 use_ssh_channel(host.inventory.get_host(host.name))
 """
 CHECK = """

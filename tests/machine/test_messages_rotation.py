@@ -39,7 +39,7 @@ from strongbox_messages import (
 from strongbox_messages.custody.protocol import DisabledError
 from strongbox_messages.scan import Scan
 
-from strongbox.cli.command_group import CliError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.workflows.messages import disable_key, key_usage
 from tests.machine.conftest import Broker
 from tests.support.execution.speed import HANGS_S, until
@@ -91,8 +91,8 @@ def disable(site: Applications, broker: Broker) -> Disable:
                 settings, client, key, version, "token", erase, dry
             ):
                 lines.append(line)
-        except CliError as error:
-            lines.append(f"refused: {error.message}")
+        except OperatorError as error:
+            lines.append(f"refused: {error}")
         return "\n".join(lines)
 
     return run

@@ -148,13 +148,14 @@ from pyinfra import host
 from pyinfra.api.operation import operation
 from strongbox.engine.operations import report_change, warn_of_destructive_change
 from strongbox.engine.run_session import connect_and_lock_hosts
+from strongbox.operator_io.change import Change
 
 @operation()
 def users():
     for number in range(100):
         report_change(f"add user{number}")
     if host.name == "@fake/kafka2":
-        report_change("remove ann (destructive)")
+        report_change(Change("remove ann", is_destructive=True))
     yield "true"
 
 connect_and_lock_hosts()

@@ -539,6 +539,6 @@ def test_former_host_of_a_zookeeper_cluster_is_reported_until_that_ca_is_retired
     _list_as_holder(locate_anchor(folder, None), "zk4.fake.test", certified_hosts.ZOOKEEPER)
     former_hosts.record_revocation(_declare(recorded), "zk4.fake.test", [])
     (line,) = _describe_unrevoked(recorded).splitlines()
-    assert "zk4.fake.test" in line and line.endswith("rotate_ca=zookeeper")
+    assert "zk4.fake.test" in line and line.endswith("--rotate-ca zookeeper")
     (folder / "zookeeper-g1.crt").rename(folder / "zookeeper-g1.retired.crt")
     assert not _describe_unrevoked(recorded)

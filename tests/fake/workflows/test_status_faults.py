@@ -312,7 +312,7 @@ def test_restored_disks_are_opened_before_site_is_advised(hosts, status):
         own["unit"] = PathKind.ABSENT
         own["service"] = dict.fromkeys(("running", "enabled", "has_data"), False)
     findings = status()
-    assert f"volumes_snapshot_confirm={CLUSTER}" in findings[0]["fix"]
+    assert f"--volumes-snapshot-confirm {CLUSTER}" in findings[0]["fix"]
     assert "run site" not in str(findings)
 
 

@@ -61,10 +61,10 @@ def test_locked_volume_is_one_finding_listed_before_the_under_replication_it_cau
 
 def test_suggested_fix_commands_use_skip_hosts_for_unreachable_hosts():
     status = cluster({"zk3": DEAD, "kafka1": {"service": "stopped"}}, rotating_cas=["clients"])
-    assert [item.fix.partition("deploys/")[2] for item in list_findings(status)] == [
-        "unlock.py",
-        "strongbox run unlock --skip-hosts zk3",
-        "rotate_certs.py",
+    assert [item.fix.partition("strongbox run ")[2] for item in list_findings(status)] == [
+        "unlock",
+        "unlock --skip-hosts zk3",
+        "rotate-certs",
     ]
     dead, _, rotation = list_findings(status)
     assert "add --data skip_hosts=zk3 to deploys" in dead.fix
@@ -140,9 +140,9 @@ def test_unfinished_changes_of_volume_keys_name_the_command_that_finishes_them()
     unrotated = {"unrotated_keys": ["machine", "recovery"]}
     status = cluster({"kafka1": {"reencrypting": ["k1.test/main"]}, "zk1": unrotated,
                       "zk2": unrotated})  # fmt: skip
-    assert [(it.hosts, it.fix.partition("deploys/")[2]) for it in list_findings(status)] == [
-        (["kafka1"], "strongbox run reencrypt-volumes --volumes-reencrypt-confirm k1.test/main"),
-        (["zk1", "zk2"], "strongbox run rotate-volume-keys --volumes-rotate all"),
+    assert [(it.hosts, it.fix.partition("strongbox run ")[2]) for it in list_findings(status)] == [
+        (["kafka1"], "reencrypt-volumes --volumes-reencrypt-confirm k1.test/main"),
+        (["zk1", "zk2"], "rotate-volume-keys --volumes-rotate all"),
     ]
 
 

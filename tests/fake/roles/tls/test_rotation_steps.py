@@ -6,13 +6,13 @@ from dataclasses import replace
 from functools import partial
 
 import click
+import gevent
 import pytest
 from pyinfra.api.exceptions import OperationError
-from pyinfra.api.state import State
-from pyinfra.context import ctx_state
 
-from strongbox.engine.run_state import RunOptions, get_run_state
+from strongbox.engine.run_state import RunOptions
 from strongbox.engine.settings import SettingsError
+from strongbox.operator_io.suggested_commands import CommandForm, use_command_form
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import CaError, RotationStage
 from strongbox.roles.tls.keystore_planning import CertificateError
@@ -198,7 +198,8 @@ def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
 def test_renew_command_names_the_inventory_in_a_hosts_greenlet():
     """click's context belongs to the main greenlet."""
     forecast = CaRotationForecast({}, {}, 1, ("strongbox clients renew -i INVENTORY",))
-    with ctx_state.use(State()):
-        get_run_state().options = RunOptions(inventory="prod.py")
-        commands = plan_table.list_client_renew_commands({CaName.CLIENTS: forecast})
+    with use_command_form(CommandForm("prod.py")):
+        commands = gevent.spawn(
+            plan_table.list_client_renew_commands, {CaName.CLIENTS: forecast}
+        ).get()
     assert commands == ["strongbox clients renew -i prod.py"]

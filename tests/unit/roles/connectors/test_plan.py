@@ -163,7 +163,7 @@ def test_planned_secret_version_conflicts_with_no_workers_stored_secrets(workers
 
 
 def test_missing_secrets_folder_advises_unlocking_the_volumes(tmp_path):
-    with pytest.raises(CallError, match=r"strongbox run unlock if the volumes are locked"):
+    with pytest.raises(CallError, match=r"strongbox run unlock` if the volumes are locked"):
         secret_files.probe_secret_versions(str(tmp_path / "secrets"), {})
 
 

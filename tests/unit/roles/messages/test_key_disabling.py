@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient
 from strongbox_messages import SettingsError, topic_scan
 
 from strongbox.cli import messages
-from strongbox.cli.command_group import CliError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError
 from strongbox.roles.messages.settings import MessagesSettings
@@ -58,7 +58,7 @@ def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, bro
 
     def lines(*topics):
         found = []
-        with pytest.raises(CliError, match="waiting for controller"):
+        with pytest.raises(OperatorError, match="waiting for controller"):
             for line in key_usage.report_key_usage(
                 site.cluster("cluster.py").message_encryption_settings, topics, CLIENT
             ):
@@ -150,9 +150,9 @@ def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, mo
         declared, lines = site.cluster("cluster.py").message_encryption_settings, []
         try:
             lines.extend(key_usage.report_key_usage(declared, [topic], CLIENT, as_json))
-        except CliError as error:
+        except OperatorError as error:
             assert topic in lines[0], "the listing is printed too"
-            return error.message
+            return str(error)
         return ""
 
     assert errors("orders").startswith("topic orders has 4 unencrypted records: make every")
@@ -271,6 +271,6 @@ def test_key_is_not_disabled_if_a_topic_cannot_be_read(key, disable, monkeypatch
         raise SettingsError(f"topic {topic}: no leader")
 
     monkeypatch.setattr(topic_scan, "scan", fail)
-    with pytest.raises(CliError, match="topic orders: no leader\nnothing was disabled"):
+    with pytest.raises(OperatorError, match="topic orders: no leader\nnothing was disabled"):
         disable(dry=False)
     assert key.oldest_enabled() == 1

@@ -74,4 +74,4 @@ def test_restart_of_any_unit_with_a_replaced_library_is_pending(check, mapping, 
     first = check(process)
     assert not first.wrong and ("the restart of ssh.service" in first.seen) == is_pending
     later = check({}, "missing since 2020-01-01: the restart of ssh.service")
-    assert ["patch_reboot=True" in line for line in later.wrong] == [True] * is_pending
+    assert ["--patch-reboot" in line for line in later.wrong] == [True] * is_pending

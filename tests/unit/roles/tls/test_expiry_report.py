@@ -162,7 +162,7 @@ def test_expiring_external_ca_is_reported_with_advice_on_its_successor():
     assert report_after(600) == ("", "")
     assert report_after(900)[0] == "renewal is due"
     assert report_after(900)[1].startswith(
-        "put its successor into company.pem beside it, then pyinfra"
+        "put its successor into company.pem beside it, then strongbox run"
     )
     assert report_after(1001)[1].startswith(
         "replace it by its successor in company.pem, then pyinfra"

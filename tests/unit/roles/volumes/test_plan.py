@@ -239,7 +239,7 @@ def test_advice_covers_the_hosts_other_replaced_and_closed_volumes() -> None:
     found = plan_host_volumes([replace(VOLUME, name=name) for name in seen], seen, OURS)
     option = f"--data volumes_wipe_confirm={HOST}:a@01234567,{HOST}:b@01234567"
     for name in "ab":
-        assert str(found[name]).endswith(f"unlock.py {option} && strongbox run site {option}`")
+        assert str(found[name]).endswith(f"unlock {option} && strongbox run site {option}`")
 
 
 def test_advice_keeps_the_confirmations_of_other_disks() -> None:

@@ -205,7 +205,7 @@ def test_recovery_key_without_a_backup_is_refused_until_it_is_rotated(
     volume.records.delete_volume_backups(volume.keys.make_encryption_context("recovery"))
     before = volume.image()
     for rotate in (frozenset(), MACHINE):
-        with pytest.raises(OperatorError, match="volumes_rotate=recovery"):
+        with pytest.raises(OperatorError, match="--volumes-rotate recovery"):
             run(volume, rotate)
     assert volume.image() == before
     run(volume, RECOVERY)

@@ -84,7 +84,7 @@ def test_mirror_lag_is_printed_as_json_even_if_a_cluster_is_down(side, monkeypat
         {"topic": "orders", "source": "a", "target": "b", "unmirrored": None,
          "last_mirrored": "2023-11-14T22:13:20+00:00"}
     ]  # fmt: skip
-    with pytest.raises(progress.CliError, match="a does not answer"):
+    with pytest.raises(progress.OperatorError, match="a does not answer"):
         next(lines)
 
 

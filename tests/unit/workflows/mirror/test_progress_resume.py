@@ -5,7 +5,7 @@ import json
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
-from strongbox.cli.command_group import CliError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.workflows.mirror import progress
 from strongbox.workflows.mirror.progress import ClusterClient, TopicResult
 
@@ -17,7 +17,7 @@ def resume(monkeypatch, tmp_path):
     def set_offsets(topic, source, target, by_workers):
         assert (source.name, target.name, by_workers) == ("east", "west", True)
         if topic == "diverged":
-            raise CliError("diverged: west has other messages")
+            raise OperatorError("diverged: west has other messages")
         if topic == "denied":
             raise KafkaException(KafkaError(KafkaError.TOPIC_AUTHORIZATION_FAILED))
         return TopicResult(f"{topic}: resumed", [topic], target_end=len(topic))
@@ -52,7 +52,7 @@ def test_workers_need_no_offsets_without_topics(resume, tmp_path):
 def test_failed_topic_keeps_the_workers_from_resuming(resume, tmp_path, topic):
     lines = resume(topic, "orders")
     assert next(lines) == "orders: resumed"
-    with pytest.raises(CliError, match=f"^{topic}: "):
+    with pytest.raises(OperatorError, match=f"^{topic}: "):
         next(lines)
     assert not (tmp_path / "offsets").exists()
 
@@ -61,5 +61,5 @@ def test_nothing_is_resumed_while_a_cluster_is_down(resume, monkeypatch):
     monkeypatch.setattr(
         ClusterClient, "find_connection_error", lambda side: "down" * (side.name == "east")
     )
-    with pytest.raises(CliError, match="east does not answer: down"):
+    with pytest.raises(OperatorError, match="east does not answer: down"):
         next(resume("orders"))
