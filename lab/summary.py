@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from lab.state import READER, WRITER, Lab
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.operator_io.text import count_with_noun
-from strongbox.workflows.verify.model import CheckOutcome
 
 
 def summarize(lab: Lab, report: Mapping[str, Any], messages: int, stored_bytes: int) -> list[str]:

@@ -20,9 +20,9 @@ from strongbox.operator_io.text import count_with_noun, escape_unprintable
 
 if TYPE_CHECKING:
     from strongbox.compliance.report_signing import ReportSigning
+    from strongbox.compliance.stored_reports import ReportArchive
     from strongbox.roles.volumes.erasure_log import ErasureLog
     from strongbox.workflows.verify.report_history import FailurePeriod, ReportHistory
-    from strongbox.workflows.verify.stored_report_reader import ReportArchive
 
 _YEAR = datetime.timedelta(days=365)
 _day = click.DateTime(["%Y-%m-%d"])
@@ -66,9 +66,9 @@ def evidence(
     Example:
       strongbox evidence --from 2026-01-01 --to 2026-12-31
     """
+    from strongbox.compliance.stored_reports import load_stored_reports
     from strongbox.roles.volumes.erasure_log import ErasureLog
     from strongbox.workflows.verify.report_history import ReportHistory
-    from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 
     cluster = read_cluster(inventory)
     root = Path(cluster.evidence_dir) / cluster.name

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -157,3 +158,12 @@ def bind_checks(checks: Iterable[HostCheck], declared: object) -> list[RoleCheck
             ask = partial(item.judge, declared)
             bound.append(RoleCheck(check, ask, off=off, keeps_baseline=item.keeps_baseline))
     return bound
+
+
+class CheckOutcome(StrEnum):
+    """The outcome of a check, from worst to best. Reports sort in this order."""
+
+    FINDING = "finding"
+    UNKNOWN = "could not tell"
+    OFF = "switched off"
+    HOLDS = "holds"

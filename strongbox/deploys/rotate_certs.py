@@ -20,6 +20,7 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.access.deploy import store_revoked_certificates
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.connect.settings import ConnectSettings
@@ -28,7 +29,6 @@ from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.renewal_schedule import note_renewal_attempt
 from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.roles.tls.revocation_sync import (

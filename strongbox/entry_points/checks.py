@@ -59,8 +59,8 @@ def report_checks(*checks: RoleCheck) -> None:
     with 1, after it has checked the other roles and hosts too.
     """
     # Other runs need not load these.
+    from strongbox.compliance.check_types import CheckOutcome
     from strongbox.workflows.verify.evaluate import evaluate_check
-    from strongbox.workflows.verify.model import CheckOutcome
 
     outcomes = {
         CheckOutcome.FINDING: ("FAILED", logger.error),

@@ -18,6 +18,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from strongbox.pki import issued_client_certs, trust_anchor
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.issued_client_certs import ClientIdentity, IssuedRecordError
 from strongbox.pki.private_keys import PublicKey, spki_sha256
 from strongbox.pki.revoked_certificates import (
@@ -25,7 +26,6 @@ from strongbox.pki.revoked_certificates import (
     list_known_revocations,
 )
 from strongbox.pki.trust_anchor import TrustError
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 
 _OWN, _CERTIFIED, _REVOKED = "own-key", "certified-keys", "revoked-keys"
 _LINE = re.compile(r"([0-9a-f]{64}) ([0-9a-f]+) ([0-9]{1,10}) ([0-9]{1,10}) (.+)")

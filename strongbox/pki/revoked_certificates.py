@@ -19,8 +19,8 @@ from strongbox.operator_io.links import refuse_links
 from strongbox.operator_io.text import decode_text
 from strongbox.pki import revoked_clients
 from strongbox.pki.certificate_profiles import BACKDATED, CLOCK_SKEW, infer_backdating
+from strongbox.pki.host.revocation_entry import RevocationEntry, parse_revocation_entry
 from strongbox.pki.trust_anchor import TrustError
-from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
 
 #: The list of earlier releases, and the name of this clone's own list in `_LOCAL`.
 FILE = "revoked-certificates.txt"

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from strongbox.pki import trust_anchor
-from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
+from strongbox.pki.host.revocation_entry import RevocationEntry, parse_revocation_entry
 
 KIND = "revoked"
 #: The OUs of a host's own certificates that a Kafka port could accept, or that could pass as one.

@@ -34,7 +34,7 @@ from strongbox.wiring.membership_evidence import (
     read_removed_subjects,
 )
 from strongbox.wiring.prechecks.stale_folder import is_stale_folder_confirmed
-from strongbox.workflows.verify.cluster_members import list_undeclared_voters
+from strongbox.wiring.undeclared_voters import list_undeclared_voters
 
 _REVOKED = (Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
 

@@ -22,7 +22,7 @@ from strongbox.services import record_size_limit
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.scram_salt import get_scram_salt
 
-# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# This module is a `service_wiring.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = USER  # the systemd unit and account
 lifecycle = KAFKA  # configures, starts and restarts the service

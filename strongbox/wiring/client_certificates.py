@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from strongbox.inventory.cluster import Cluster
 from strongbox.pki import issued_client_certs
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.roles.connect.files import PRINCIPAL
 from strongbox.roles.tls.certificates_in_use import CertificateInUse, judge_certificates_in_use
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.revocation_plan import RevocationScope, plan_revocations
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.shared_role_inputs import external_auth_apps_by_listener

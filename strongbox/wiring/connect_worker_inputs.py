@@ -20,7 +20,7 @@ from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import connectors, shared_role_inputs
 
-# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# This module is a `service_wiring.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = USER  # the systemd unit and account
 lifecycle = CONNECT  # configures, starts and restarts the service

@@ -18,7 +18,7 @@ from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.wiring import shared_role_inputs
 
-# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# This module is a `service_wiring.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = USER  # the systemd unit and account
 lifecycle = CONTROLLER  # configures, starts and restarts the service

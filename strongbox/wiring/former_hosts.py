@@ -17,7 +17,7 @@ from strongbox.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.certified_hosts import ZOOKEEPER
 from strongbox.pki.cluster_cas import RotationStage, load_cluster_cas
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.wiring.host_context import get_host_context
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyinfra import host, logger
 
@@ -37,16 +37,14 @@ from strongbox.roles.tls.role import TlsHostRole
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.services.role import ServiceHostRole
+from strongbox.wiring.host_inputs import HostInputs
 from strongbox.wiring.prechecks import hybrid_key_exchange_precheck, java_change_precheck
 from strongbox.wiring.prechecks.replaced_class_precheck import refuse_changed_classes
 from strongbox.wiring.prechecks.restart_precheck import RestartPrecheck
 from strongbox.wiring.prechecks.retention_precheck import announce_lower_limits
 
-if TYPE_CHECKING:
-    from strongbox.wiring.host_context import HostContext
 
-
-def build_host_roles(context: HostContext) -> list[HostRole]:
+def build_host_roles(context: HostInputs) -> list[HostRole]:
     """Return a host's roles, in the order in which their files are written. Add a new role here.
 
     Every host has every role, so that pyinfra runs the same step on all hosts at once.
@@ -93,7 +91,7 @@ def build_host_roles(context: HostContext) -> list[HostRole]:
     ]
 
 
-def _build_common_role(context: HostContext) -> CommonHostRole:
+def _build_common_role(context: HostInputs) -> CommonHostRole:
     return CommonHostRole(
         context.name,
         context.node.common,
@@ -102,7 +100,7 @@ def _build_common_role(context: HostContext) -> CommonHostRole:
     )
 
 
-def _build_service_role(context: HostContext) -> ServiceHostRole:
+def _build_service_role(context: HostInputs) -> ServiceHostRole:
     unit = context.node.unit
 
     def list_stores() -> Mapping[str, StoreSpec]:
@@ -116,7 +114,7 @@ def _build_service_role(context: HostContext) -> ServiceHostRole:
     )
 
 
-def _build_hardened_host(context: HostContext) -> HardenedHost:
+def _build_hardened_host(context: HostInputs) -> HardenedHost:
     node, running = context.node, context.service_role_input
     root = running.layout.root
     guard = context.build_start_guard(root)
@@ -154,7 +152,7 @@ def _build_hardened_host(context: HostContext) -> HardenedHost:
     )
 
 
-def _build_metrics_host(context: HostContext) -> MetricsHost | None:
+def _build_metrics_host(context: HostInputs) -> MetricsHost | None:
     node = context.node
     if node.metrics.port is None:
         return None
@@ -174,14 +172,14 @@ def _build_metrics_host(context: HostContext) -> MetricsHost | None:
     )
 
 
-def _describe_audited_service(context: HostContext) -> AuditedService:
+def _describe_audited_service(context: HostInputs) -> AuditedService:
     node, layout = context.node, context.service_role_input.layout
     audit_log_dir = "" if node.zookeeper else layout.audit
     metrics_dir = f"{layout.root}/metrics" if node.metrics.port else ""
     return AuditedService(node.unit, layout.root, audit_log_dir, metrics_dir, context.is_idle)
 
 
-def _build_audit_host(context: HostContext) -> AuditHost:
+def _build_audit_host(context: HostInputs) -> AuditHost:
     node, own = context.node, _describe_audited_service(context)
     guard = context.build_start_guard(own.root)
     absent = {ControllerSettings.unit, ConnectSettings.unit} - {*node.units} if node.kafka else ()
@@ -202,7 +200,7 @@ def _build_audit_host(context: HostContext) -> AuditHost:
     )
 
 
-def list_units_using_volumes(context: HostContext) -> list[str]:
+def list_units_using_volumes(context: HostInputs) -> list[str]:
     """Return the units that keep a shared host's volumes in use, in the order to stop them.
 
     The result is empty on any other host, where the forwarder and exporter stop with the service.
@@ -213,7 +211,7 @@ def list_units_using_volumes(context: HostContext) -> list[str]:
     return [*(item.node.unit for item in reversed(context.active_services)), *helpers]
 
 
-def _list_broker_sans(context: HostContext) -> Iterator[str]:
+def _list_broker_sans(context: HostInputs) -> Iterator[str]:
     """Yield the SANs of the certificates that brokers present to applications."""
     for name in context.brokers:
         for store in context.cluster_context.hosts[name].certificates.stores.values():
@@ -225,7 +223,7 @@ def _list_broker_sans(context: HostContext) -> Iterator[str]:
 class SuitabilityHostRole(HostRole):
     """Tests whether the operating system, Java and existing accounts suit all the other roles."""
 
-    context: HostContext
+    context: HostInputs
 
     def install(self) -> None:
         java_change_precheck.try_new_java(self.context.node.unit, self.context.java)

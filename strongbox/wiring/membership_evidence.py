@@ -18,13 +18,14 @@ from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.kafka.facts import make_broker_probe
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.shell_commands import make_members_probe
 from strongbox.roles.tls.facts import make_keystores_probe
-from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
+from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.revocation_plan import plan_revocations
 from strongbox.roles.volumes.operations import has_volume_to_set_up

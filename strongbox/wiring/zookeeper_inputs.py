@@ -14,7 +14,7 @@ from strongbox.roles.zookeeper.files import ZookeeperHost, ZookeeperLayout
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.wiring import shared_role_inputs
 
-# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# This module is a `service_wiring.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = files.USER  # the systemd unit and account
 lifecycle = ZOOKEEPER  # configures, starts and restarts the service

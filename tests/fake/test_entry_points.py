@@ -23,11 +23,11 @@ from strongbox.entry_points.host.private_files import FileScan
 from strongbox.entry_points.host.service_probe import ObservedFolder, ObservedService, Protection
 from strongbox.entry_points.service import NO_JVM_DUMPS
 from strongbox.pki import revoked_hosts
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.luks2_header import LuksHeader

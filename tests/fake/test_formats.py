@@ -15,9 +15,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import pkcs12
 from strongbox_messages import Decryptor, load_properties
 
+from strongbox.compliance.stored_reports import load_stored_reports
 from strongbox.pki import revoked_certificates
 from strongbox.roles.access import revocation_list
-from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.fake.conftest import ended, forked_run
 from tests.support.pki.ca_directory import WORDS, snapshot
 from tests.support.releases.upgrade_steps import edit_folder

@@ -7,11 +7,12 @@ from dataclasses import replace
 import pytest
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.workflows.verify import broker_checks, evaluate
 from strongbox.workflows.verify.host.collect_state import exchange_broker_frames, read_or_explain
-from strongbox.workflows.verify.model import CheckOutcome, ExpectedBroker, KeyStore
+from strongbox.workflows.verify.model import ExpectedBroker, KeyStore
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.local.access import NAME

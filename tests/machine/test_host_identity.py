@@ -37,8 +37,9 @@ from pyinfra import host
 from strongbox.engine.run_session import begin_read_only_run
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.wiring import get_host_context
+from strongbox.workflows.verify.role_checks import list_role_checks
 begin_read_only_run()
-for it in get_host_context(get_cluster_in_current_phase(), host.name).role_checks:
+for it in list_role_checks(get_host_context(get_cluster_in_current_phase(), host.name)):
     if it.check.id == "host.tpm":
         print(host.name, "findings:", it.evaluate().wrong, it.evaluate().unclear or "")
 """

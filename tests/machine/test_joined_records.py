@@ -12,8 +12,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.pki import certificate_profiles
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.keystores import parse_pem_certificates
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.execution.thorough import THOROUGH, takes_long
 from tests.support.local.access import HEAP, NAME, libs, ours, stored

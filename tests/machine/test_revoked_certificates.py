@@ -14,12 +14,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from strongbox.engine.host.path_probes import sha256_of_file
 from strongbox.pki import certificate_profiles as profiles
 from strongbox.pki.external_crls import convert_listener_crls
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.revoked_certificates import identify_certificate
 from strongbox.pki.revoked_hosts import NO_SERIAL
-from strongbox.roles.tls.host.revocation_file import (
-    RevocationEntry,
-    extend_host_revocations,
-)
+from strongbox.roles.tls.host.revocation_file import extend_host_revocations
 from strongbox.services.host.hybrid_support_probe import python_offers_hybrid_kex
 from tests.support.clients.tls_connections import ALL, TlsClient
 from tests.support.execution.speed import HANGS_S, JAVA, until

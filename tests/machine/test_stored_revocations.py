@@ -13,6 +13,7 @@ from strongbox.engine.host.path_probes import sha256_of_file
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.pki import certificate_profiles as profiles
 from strongbox.pki.external_crls import convert_listener_crls
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.revoked_hosts import NO_SERIAL
 from strongbox.protocol.any_server_query import (
     ServerConnection,
@@ -25,7 +26,6 @@ from strongbox.roles.access.host.reconcile import apply_access, compare_access, 
 from strongbox.roles.access.plan import DesiredAccess, Topic
 from strongbox.roles.access.stored_revocations import encode_revocations, split_crl
 from strongbox.roles.tls.host import revocation_file
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from tests.machine.conftest import free_ports
 from tests.support.clients.tls_connections import ALL, HeldConnection, TlsClient
 from tests.support.execution.speed import HANGS_S, WAIT_S, until

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.custody.crypto_assets import list_wrapping_keys
 from strongbox.custody.key_backups import KeyBackupStore
@@ -19,7 +20,6 @@ from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entrie
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose
-from strongbox.workflows.verify.model import CheckOutcome
 from tests.fake.conftest import ended, forked_run
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services.custody import bao as bao

@@ -25,6 +25,8 @@ from strongbox_messages.custody import age
 
 import strongbox
 from strongbox.cli import common, evidence
+from strongbox.compliance.check_types import CheckOutcome
+from strongbox.compliance.stored_reports import find_previous_report
 from strongbox.custody.key_backups import KeyBackupStore
 from strongbox.custody.protocol import KeyContext
 from strongbox.custody.recovery_drill_log import read_drill_dates, record_drill_date
@@ -42,15 +44,13 @@ from strongbox.pki import (
 )
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.access import revocation_list
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.volumes.erasure_log import ErasureLog, ErasureRecord
 from strongbox.system.archive_spec import ArchiveError, describe_archive, verify_local_archive
 from strongbox.wiring.shared_role_inputs import authentication_problems
-from strongbox.workflows.verify.model import CheckOutcome
 from strongbox.workflows.verify.report import store_report
-from strongbox.workflows.verify.stored_report_reader import find_previous_report
 from tests.support.cli.ca_chain import csr
 from tests.support.cli.folder_trees import read_tree, restore_tree
 from tests.support.manual.folder_files import CHANGES, KINDS, assert_all_listed, list_files

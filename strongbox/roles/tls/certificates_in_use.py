@@ -8,10 +8,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.issued_client_certs import ClientIdentity
 from strongbox.pki.revoked_certificates import identify_certificate, infer_issue_time
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 
 _EXPIRING = 0.1  # the part of the lifetime that is left, as in CertificatesInUse.java
 _LAST_TIME = 253402300799

@@ -17,16 +17,15 @@ from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.pki import external_crls, revoked_certificates, revoked_clients, revoked_hosts
 from strongbox.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
 from strongbox.pki.external_ca import read_external_client_cas
+from strongbox.pki.host.revocation_entry import RevocationEntry, parse_revocation_entry
 from strongbox.roles.tls.host.revocation_file import (
     FILE,
     RESTORE_DEPLOYS,
     UNITS,
     CrlSummary,
     HostRevocations,
-    RevocationEntry,
     extend_host_revocations,
     index_crl_lines,
-    parse_revocation_entry,
 )
 from strongbox.services.restart_order import ONE_AT_A_TIME
 

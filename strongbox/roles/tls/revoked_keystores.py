@@ -12,9 +12,9 @@ from pathlib import Path
 
 from strongbox.pki import revoked_hosts
 from strongbox.pki.certificate_profiles import compute_leaf_expiry
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.revoked_certificates import infer_issue_time, is_certificate_revoked
 from strongbox.pki.trust_anchor import locate_anchor
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.keystore_diff import DesiredStore, StoreChangeReason, StoreDifference
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.store_specs import HostCertificates

@@ -26,16 +26,12 @@ from strongbox.services.host.zookeeper_migration_state import ZookeeperMigration
 from strongbox.services.java_service import JavaServiceHost
 from strongbox.services.lifecycle import ServiceLifecycle
 from strongbox.wiring import shared_role_inputs
-from strongbox.wiring.host_context import (
-    CONTROLLER_WIRING,
-    KAFKA_WIRING,
-    find_service_wiring,
-    get_host_context,
-)
+from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.phases.irreversible_steps import (
     require_agreement_or_confirmation,
     require_majority_or_record,
 )
+from strongbox.wiring.service_wiring import CONTROLLER_WIRING, KAFKA_WIRING, find_service_wiring
 
 Node = TypeVar("Node", bound=JavaServiceHost)
 Observed = TypeVar("Observed", bound=ServiceState)

@@ -69,7 +69,7 @@ from strongbox.wiring.access import (
     list_kafka_servers,
 )
 from strongbox.wiring.desired_placement import declared_replica_placement
-from strongbox.wiring.host_context import CONTROLLER_WIRING, KAFKA_WIRING, get_host_context
+from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.phases.irreversible_steps import (
     require_agreement_or_confirmation,
     require_majority_or_record,
@@ -79,6 +79,7 @@ from strongbox.wiring.phases.migration_status import (
     fetch_zookeeper_state,
     select_reporting_brokers,
 )
+from strongbox.wiring.service_wiring import CONTROLLER_WIRING, KAFKA_WIRING
 from strongbox.wiring.shared_role_inputs import node_kafka_release
 
 # Phases whose next step depends on which clients use the brokers.

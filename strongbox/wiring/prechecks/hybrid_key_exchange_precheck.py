@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
@@ -38,9 +38,7 @@ from strongbox.services import hybrid_key_exchange_lockouts
 from strongbox.services.host import hybrid_support_probe
 from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, ProcessKeyExchange
 from strongbox.services.hybrid_key_exchange_lockouts import HybridListeners, KeyExchangePeer
-
-if TYPE_CHECKING:
-    from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.host_inputs import HostInputs
 
 INTERNAL, CLIENT = "internal", "client"
 
@@ -51,7 +49,7 @@ def list_key_exchange_probes(cluster: Cluster, node: DeclaredHost) -> list[HostQ
     return [*map(_service_key_exchange_probe, node.per_service), *clients]
 
 
-def try_new_tls_clients(here: HostContext) -> None:
+def try_new_tls_clients(here: HostInputs) -> None:
     """Add the step that tests the TLS clients which the run's packages install."""
     peers = _get_cached_host_key_exchanges(here)
     for node in host.loop(here.node.per_service):  # type: ignore[no-untyped-call]
@@ -91,7 +89,7 @@ def require_hybrid_kex_in_clients(
     yield StringCommand(":")
 
 
-def refuse_key_exchange_lockouts(here: HostContext) -> None:
+def refuse_key_exchange_lockouts(here: HostInputs) -> None:
     """Raise OperationError if the run would lock a host out of a hybrid-only listener.
 
     Also warn that applications and operators' tools, which cannot be tested, may be locked out.
@@ -157,12 +155,12 @@ def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupp
     )
 
 
-def _get_cached_host_key_exchanges(context: HostContext) -> Mapping[str, KeyExchangePeer]:
+def _get_cached_host_key_exchanges(context: HostInputs) -> Mapping[str, KeyExchangePeer]:
     """Return each host's key exchange state at planning time; empty if no listener is hybrid."""
     return once_per_run("hybrid key exchange", lambda: _observe_all_key_exchanges(context))
 
 
-def _observe_all_key_exchanges(context: HostContext) -> dict[str, KeyExchangePeer]:
+def _observe_all_key_exchanges(context: HostInputs) -> dict[str, KeyExchangePeer]:
     """Probe the key exchange of all hosts; empty if no hybrid-only listener is declared
     or running.
     """
@@ -190,7 +188,7 @@ def _observe_all_key_exchanges(context: HostContext) -> dict[str, KeyExchangePee
 
 
 def _observe_host_key_exchange(
-    context: HostContext, node: DeclaredHost, process: ProcessKeyExchange
+    context: HostInputs, node: DeclaredHost, process: ProcessKeyExchange
 ) -> KeyExchangePeer:
     """Return a host's declared key exchange with what its service and TLS clients support now."""
     with ctx_host.use(inventory.get_host(context.name)):

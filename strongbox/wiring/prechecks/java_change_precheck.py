@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from pyinfra import host, state
 from pyinfra.api.command import StringCommand
@@ -27,9 +26,7 @@ from strongbox.pki.keystores import StoreType
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.services.host import java_switch_probe
 from strongbox.services.host.java_switch_probe import JavaState
-
-if TYPE_CHECKING:
-    from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.host_inputs import HostInputs
 
 #: What the compilation of strongbox's classes, Kafka, ZooKeeper and log4j need from Java.
 JAVA_MODULES = (
@@ -65,7 +62,7 @@ def _list_missing_packages(needs: HostPrerequisites) -> list[str]:
     return [*missing]
 
 
-def make_java_state_probe(here: HostContext) -> HostQuery[JavaState]:
+def make_java_state_probe(here: HostInputs) -> HostQuery[JavaState]:
     """Return the probe for what the host's Java lacks."""
     modules = [*JAVA_MODULES, *(_WORKER_MODULES if here.worker else ())]
     stores = here.certificates
@@ -75,7 +72,7 @@ def make_java_state_probe(here: HostContext) -> HostQuery[JavaState]:
     )
 
 
-def _read_lasting_java_state(context: HostContext) -> JavaState | None:
+def _read_lasting_java_state(context: HostInputs) -> JavaState | None:
     """Return the state of the host's Java; None if it is known only after the run's packages."""
     state = require_fact(get_cached_or_query(make_java_state_probe(context)), _MODULES_WHAT)
     packages = _list_missing_packages(context.host_prerequisites)
@@ -83,13 +80,13 @@ def _read_lasting_java_state(context: HostContext) -> JavaState | None:
     return state if state.runs and not may_change else None
 
 
-def refuse_unsuitable_java(here: HostContext) -> None:
+def refuse_unsuitable_java(here: HostInputs) -> None:
     """Raise OperationError if the host's Java is too old, or lacks a module or keytool."""
     if state := _read_lasting_java_state(here):
         _raise_java_defects(here.java, state)
 
 
-def inspect_java_after_packages(here: HostContext) -> None:
+def inspect_java_after_packages(here: HostInputs) -> None:
     """Add the step that inspects a Java which the run's packages install or may replace."""
     if _read_lasting_java_state(here) is None:
         probe = make_java_state_probe(here)

@@ -7,7 +7,8 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.operator_io.text import abbreviate
 from strongbox.services.release_lines import list_lines
-from strongbox.wiring.host_context import CONTROLLER_WIRING, HostContext
+from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.service_wiring import CONTROLLER_WIRING
 from strongbox.wiring.shared_role_inputs import node_kafka_release
 
 

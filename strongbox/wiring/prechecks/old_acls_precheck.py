@@ -8,7 +8,8 @@ from pyinfra.api.operation import operation
 from strongbox.engine.fact_cache import make_probe_query, query_uncached
 from strongbox.engine.operations import Commands, require_fact, warn_of_destructive_change
 from strongbox.roles.kafka.host.old_authorizer_probe import probe_old_authorizer
-from strongbox.wiring.host_context import KAFKA_WIRING, HostContext
+from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.service_wiring import KAFKA_WIRING
 
 _CHANGE = (
     "the old brokers enforce ACLs, but the new ones do not until run 5: anyone who reaches their "

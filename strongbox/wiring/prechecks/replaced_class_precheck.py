@@ -9,19 +9,16 @@ import tarfile
 import zipfile
 import zlib
 from functools import cache
-from typing import TYPE_CHECKING
 
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import get_path_states, host_error
 from strongbox.roles.redaction.host.class_digests import digest_classes
 from strongbox.roles.redaction.operations import refuse_hidden_changes
 from strongbox.system.jar_contents import open_jars, read_jars_in_tar
-
-if TYPE_CHECKING:
-    from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.host_inputs import HostInputs
 
 
-def refuse_changed_classes(here: HostContext) -> None:
+def refuse_changed_classes(here: HostInputs) -> None:
     """Raise OperationError if a class of the host's services would hide a change in Kafka."""
     for item in {it.redactor.directory: it for it in here.services}.values():
         archive, redactor = item.archive, item.redactor

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
@@ -21,17 +20,15 @@ from strongbox.engine.operations import Commands, get_path_states, report_change
 from strongbox.roles.connectors.role import ConnectorsHostRole
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services.start_trial import make_start_trial_probe
+from strongbox.wiring.host_inputs import HostInputs
 from strongbox.wiring.prechecks.java_change_precheck import is_java_missing
-
-if TYPE_CHECKING:
-    from strongbox.wiring.host_context import HostContext
 
 
 @dataclass(frozen=True)
 class RestartPrecheck:
-    """:param here: one of a host's `HostContext.services`."""
+    """:param here: one of a host's `HostInputs.services`."""
 
-    here: HostContext
+    here: HostInputs
 
     def try_after_installation(self) -> None:
         """Add the trial as a step, if it needs software that the run installs."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from pyinfra import logger
 
@@ -20,23 +19,21 @@ from strongbox.engine.operations import (
 from strongbox.operator_io.change import Change
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services import log4j_redaction, record_retention
-
-if TYPE_CHECKING:
-    from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.host_inputs import HostInputs
 
 _MIN_ISR, _REPLICAS = "min.insync.replicas", "default.replication.factor"
 
 
-def announce_lower_limits(here: HostContext) -> None:
+def announce_lower_limits(here: HostInputs) -> None:
     """Mark a shorter retention as destructive, and a weaker durability as notable.
 
-    :param here: one of a host's `HostContext.services`.
+    :param here: one of a host's `HostInputs.services`.
     """
     _announce_deleted_logs(here)
     _announce_broker_changes(here)
 
 
-def _announce_deleted_logs(here: HostContext) -> None:
+def _announce_deleted_logs(here: HostInputs) -> None:
     node = here.service_role_input
     path = f"{node.layout.config}/log4j.properties"
     state = get_path_states([path]).get(path)
@@ -51,7 +48,7 @@ def _announce_deleted_logs(here: HostContext) -> None:
         )
 
 
-def _announce_broker_changes(here: HostContext) -> None:
+def _announce_broker_changes(here: HostInputs) -> None:
     if (node := here.broker) is None:
         return
     state = here.observe_service()

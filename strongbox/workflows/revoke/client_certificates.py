@@ -16,6 +16,7 @@ from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.pki import certificate_profiles, cluster_cas, issued_client_certs
 from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.issued_client_certs import ClientIdentity
 from strongbox.pki.revoked_certificates import (
     identify_certificate,
@@ -25,11 +26,7 @@ from strongbox.pki.trust_anchor import TrustError
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.certificates_in_use import infer_use_issue_time
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
-from strongbox.roles.tls.host.revocation_file import (
-    HostRevocations,
-    RevocationEntry,
-    read_host_revocations,
-)
+from strongbox.roles.tls.host.revocation_file import HostRevocations, read_host_revocations
 from strongbox.roles.tls.keystore_diff import is_issued_by
 from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope, plan_revocations
 from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections

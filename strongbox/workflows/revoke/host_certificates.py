@@ -31,6 +31,7 @@ from strongbox.pki import (
     trust_anchor,
 )
 from strongbox.pki.certificate_profiles import CLOCK_SKEW
+from strongbox.pki.host.revocation_entry import RevocationEntry, parse_revocation_entry
 from strongbox.pki.revoked_certificates import (
     RevokedCertificatesError,
     add_revoked_certificates,
@@ -45,12 +46,7 @@ from strongbox.roles.tls.certificates_in_use import infer_use_issue_time
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
 from strongbox.roles.tls.host.clock_probe import read_clock
-from strongbox.roles.tls.host.revocation_file import (
-    HostRevocations,
-    RevocationEntry,
-    parse_revocation_entry,
-    read_host_revocations,
-)
+from strongbox.roles.tls.host.revocation_file import HostRevocations, read_host_revocations
 from strongbox.roles.tls.host.run_lock import is_locked
 from strongbox.roles.tls.keystore_diff import is_issued_by
 from strongbox.roles.tls.revocation_plan import (

@@ -11,12 +11,12 @@ from dataclasses import dataclass, replace
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.cli.command_group import echo_advice
 from strongbox.engine.call_format import NoResponseError
 from strongbox.engine.host_calls import RefusedHostError, host_call
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skipped_hosts import format_return_step
+from strongbox.operator_io.printing import print_advice
 from strongbox.pki import issued_client_certs
 from strongbox.pki.client_keys import ClientKeys
 from strongbox.pki.trust_anchor import TrustError
@@ -320,7 +320,7 @@ def resolve_skipped_hosts(
                 f"{format_return_step(skipped)}"
             )
         names = ", ".join(sorted(skipped))
-        echo_advice(f"strongbox: skipped, and so not confirmed: {names}; {advice}", err=True)
+        print_advice(f"strongbox: skipped, and so not confirmed: {names}; {advice}", err=True)
     return skipped
 
 

@@ -64,10 +64,10 @@ from strongbox.services.host.disk_failures import read_disk_failures
 from strongbox.services.host.service_state import RELOAD_S, measure_disk_usage
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
-from strongbox.wiring.host_context import CONTROLLER_WIRING, KAFKA_WIRING
 from strongbox.wiring.membership import Membership, Standing, classify_hosts, select
 from strongbox.wiring.membership_evidence import BrokerUnit, build_evidence
 from strongbox.wiring.prechecks.stale_folder import describe_newer_commit
+from strongbox.wiring.service_wiring import CONTROLLER_WIRING, KAFKA_WIRING
 from strongbox.workflows.renewal_timer import RenewalTimer
 from strongbox.workflows.status import pending_work
 from strongbox.workflows.status.findings import ClusterStatus, HostStatus, QuorumStatus

@@ -19,7 +19,13 @@ import gevent
 from pyinfra import inventory, logger
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compliance.check_types import Check, CheckResult, InspectionError, PassEvidence
+from strongbox.compliance.check_types import (
+    Check,
+    CheckOutcome,
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+)
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import HostCall, host_call
@@ -41,7 +47,7 @@ from strongbox.workflows.verify.host.crash_steps import (
     run_broker_out_of_memory,
     run_checked_script,
 )
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, ExpectedHost
+from strongbox.workflows.verify.model import CheckAnswer, ExpectedHost
 
 T = TypeVar("T")
 _MESSAGES = 200

@@ -13,8 +13,8 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
+from strongbox.compliance.stored_reports import Inheritance, load_inheritance
 from strongbox.workflows.verify.key_age import check_key_ages
-from strongbox.workflows.verify.stored_report_reader import Inheritance, load_inheritance
 
 
 @dataclass(frozen=True)

@@ -10,9 +10,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.operator_io.text import abbreviate, count_with_noun
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, ExpectedHost
+from strongbox.workflows.verify.model import CheckAnswer, ExpectedHost
 from strongbox.workflows.verify.protection_summary import (
     AT_REST,
     NOT_ENCRYPTED,

@@ -6,7 +6,6 @@ Such a server is not inspected, so the other checks say nothing about its ports 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
 from typing import Any, TypeVar
 
 from pyinfra.api.exceptions import PyinfraError
@@ -18,25 +17,26 @@ from strongbox.compliance.check_types import (
     define_check,
 )
 from strongbox.engine.call_format import HostCallError
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.operations import is_host_in_limit, require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.adoption.plan import Phase
-from strongbox.roles.connect.files import worker_group_id
-from strongbox.roles.connect.host.group_members import WorkerMembers, probe_worker_members
 from strongbox.roles.controller.operations import CONTROLLER, fetch_quorum_status
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
-from strongbox.roles.kafka.shell_commands import build_broker_connection, make_members_probe
+from strongbox.roles.kafka.shell_commands import make_members_probe
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.roles.zookeeper.restart_safety import count_reported_members
 from strongbox.services.lifecycle import poll_until_no_problem
 from strongbox.wiring.host_context import HostContext
+from strongbox.wiring.undeclared_voters import (
+    make_workers_probe,
+    read_workers,
+)
 from strongbox.workflows.verify.model import MEMBERS_CHECK
 
 _T = TypeVar("_T")
-_WORKERS_LIMIT_S = 60
 _FIX = (
     "is not in the inventory, so it was not checked: run `git pull` if this folder is out of date, "
     "or else add it to the inventory"
@@ -83,21 +83,8 @@ def _compare_ensemble(members: int, declared: int) -> CheckResult:
     )
 
 
-def _make_workers_probe(context: HostContext) -> HostQuery[WorkerMembers]:
-    connection = build_broker_connection(context.brokers[context.name])
-    group = worker_group_id(context.cluster.name)
-    return make_probe_query(
-        probe_worker_members, connection, group, blank=WorkerMembers(), limit_s=_WORKERS_LIMIT_S
-    )
-
-
-def _read_workers(context: HostContext) -> WorkerMembers:
-    probe = _make_workers_probe(context)
-    return require_fact(get_cached_or_query(probe, context.name), "the Connect workers")
-
-
 def _check_workers(context: HostContext) -> CheckResult:
-    running = _read_patiently(lambda: _read_workers(context), "the Connect workers").clients
+    running = _read_patiently(lambda: read_workers(context), "the Connect workers").clients
     declared, findings = len(context.workers), []
     if len(running) > declared:
         workers = abbreviate(running)
@@ -161,30 +148,6 @@ def _check_ensemble(context: HostContext) -> CheckResult:
     return _compare_ensemble(members, len(context.cluster.zookeepers))
 
 
-def list_undeclared_voters(here: HostContext) -> list[str]:
-    """Return the voters and Connect workers that a host knows of, and the inventory lacks.
-
-    Unlike the check, this waits for no election, and a voter that does not respond reports none.
-    """
-    if here.cluster.joins:  # the old cluster's servers are in no inventory
-        return []
-    problems = []
-    if here.name in here.controllers:
-        declared = here.controllers[here.name].declared
-        quorum = CONTROLLER.observe_host_state(here.name, here.controllers).quorum
-        voters = {voter.id for voter in quorum.voters} if quorum else set()
-        problems += [f"the KRaft voter {node}" for node in sorted(voters - {*declared})]
-    if here.name in here.ensemble:
-        answer = ZOOKEEPER.observe_host_state(here.name, here.ensemble).answer
-        if count_reported_members(answer) > len(here.cluster.zookeepers):
-            problems.append("a server of the ZooKeeper ensemble")
-    if here.is_first_broker:
-        with suppress(HostCallError, PyinfraError):
-            if len(_read_workers(here).clients) > len(here.workers):
-                problems.append("a Connect worker")
-    return problems
-
-
 def _list_parts(context: HostContext) -> list[Callable[[HostContext], CheckResult]]:
     """Return the parts of the check that run on a host. One host of each service runs its part."""
     parts = (
@@ -208,7 +171,7 @@ def list_member_probes(here: HostContext) -> list[HostQuery[Any]]:
     """Return the probes of `check_members` on a host that a run does not prefetch anyway."""
     if not here.is_first_broker or _is_takeover(here):
         return []
-    return [make_members_probe(here.brokers[here.name]), _make_workers_probe(here)]
+    return [make_members_probe(here.brokers[here.name]), make_workers_probe(here)]
 
 
 @define_check(

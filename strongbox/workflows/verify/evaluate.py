@@ -12,6 +12,7 @@ from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.compliance.check_types import (
     Check,
+    CheckOutcome,
     CheckResult,
     HostCheck,
     InspectionError,
@@ -21,7 +22,7 @@ from strongbox.compliance.check_types import (
 from strongbox.workflows.verify import broker_checks, file_checks, process_checks, tls_port_checks
 from strongbox.workflows.verify.host.host_state import UnitProperties
 from strongbox.workflows.verify.host.port_scan_types import PortScan, ScanTarget, UnreachablePort
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, ExpectedHost, HostInspection
+from strongbox.workflows.verify.model import CheckAnswer, ExpectedHost, HostInspection
 from strongbox.workflows.verify.per_service import evaluate_for_each_service
 from strongbox.workflows.verify.tls_port_checks import ScannedPort
 

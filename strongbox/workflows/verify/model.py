@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from enum import StrEnum
 
 from cryptography import x509
 
 from strongbox.compliance.check_types import (
     Check,
+    CheckOutcome,
     RoleCheck,
 )
 from strongbox.compliance.crypto_assets import AssetListing
@@ -25,15 +25,6 @@ from strongbox.workflows.verify.library_scan import LibraryScanner
 
 #: The ID of the check that the inventory has all of the cluster's servers.
 MEMBERS_CHECK = "cluster.members"
-
-
-class CheckOutcome(StrEnum):
-    """The outcome of a check, from worst to best. Reports sort in this order."""
-
-    FINDING = "finding"
-    UNKNOWN = "could not tell"
-    OFF = "switched off"
-    HOLDS = "holds"
 
 
 def worst_outcome(outcomes: Iterable[CheckOutcome]) -> CheckOutcome:

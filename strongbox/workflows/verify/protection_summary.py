@@ -14,14 +14,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from strongbox.compliance.check_types import Check
+from strongbox.compliance.check_types import Check, CheckOutcome
 from strongbox.compliance.crypto_assets import KeyAsset, KeyKind, ProtocolAsset
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.workflows.verify.crypto_inventory import CryptoInventory
 from strongbox.workflows.verify.evaluate import evaluate_all_checks
 from strongbox.workflows.verify.model import (
     CheckAnswer,
-    CheckOutcome,
     ExpectedHost,
     select_membership_gaps,
     worst_outcome,

@@ -11,11 +11,12 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
+from strongbox.compliance.check_types import CheckOutcome
+from strongbox.compliance.stored_reports import StoredAnswer, StoredCheck, StoredReport
 from strongbox.operator_io.text import count_with_noun
-from strongbox.workflows.verify.model import CheckOutcome, parse_setting_name, worst_outcome
+from strongbox.workflows.verify.model import parse_setting_name, worst_outcome
 from strongbox.workflows.verify.open_cves import ACCEPTED_PREFIX
 from strongbox.workflows.verify.report import AuditReset, list_audit_resets, render_html_page
-from strongbox.workflows.verify.stored_report_reader import StoredAnswer, StoredCheck, StoredReport
 
 _DAY = datetime.timedelta(days=1)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import cache, partial
 
 from strongbox.compliance.crypto_assets import (
     Algorithm,
@@ -116,6 +116,7 @@ ASSET_SOURCES: dict[str, Callable[[HostContext], Iterable[Asset]]] = {
 }
 
 
+@cache
 def list_role_assets(here: HostContext) -> AssetListing:
     """Return a host's entries in the cryptographic inventory."""
     found = {name: collect_assets(partial(source, here)) for name, source in ASSET_SOURCES.items()}

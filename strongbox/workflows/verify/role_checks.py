@@ -17,6 +17,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.access import checks as access
 from strongbox.roles.audit import checks as audit
+from strongbox.roles.audit.checkpoints import parse_checkpoints
 from strongbox.roles.audit.evidence import make_logs_probe
 from strongbox.roles.audit.host.log_status import AuditLogStatus
 from strongbox.roles.audit.role import AuditHostRole
@@ -43,6 +44,28 @@ from strongbox.workflows.verify import checks as evidence
 from strongbox.workflows.verify import cluster_members, host_identity_evidence
 from strongbox.workflows.verify.deploy import get_inheritance
 from strongbox.workflows.verify.per_service import combine_role_checks
+from strongbox.workflows.verify.role_assets import list_role_assets
+
+
+def _find_previous_evidence(context: HostContext, claim: str) -> Sequence[str]:
+    """Return a check's baseline for a host from earlier reports.
+
+    A host that was renamed in the inventory is recognized by the names of its audit logs.
+    """
+    folder = Path(context.cluster.evidence_dir) / context.cluster.name
+    baselines = get_inheritance(folder, context.cluster.any_host.evidence.signing).state.baselines
+    hostnames = (context.node.common.hostname, context.node.volumes_host)
+    former = [
+        name
+        for name, lines in baselines.get("audit.chain", {}).items()
+        if name not in context.cluster.nodes
+        and any(
+            checkpoint.log.split()[0] in hostnames
+            for checkpoint in parse_checkpoints("\n".join(lines))
+        )
+    ]
+    by_host = baselines.get(claim, {})
+    return by_host.get(context.name, [line for name in former for line in by_host.get(name, ())])
 
 
 def _for_common(context: HostContext) -> common.CheckInput:
@@ -110,7 +133,7 @@ def _for_audit(context: HostContext) -> audit.CheckInput:
     return audit.CheckInput(
         name=context.name,
         host=role.host,
-        find_previous_evidence=context.find_previous_check_evidence,
+        find_previous_evidence=partial(_find_previous_evidence, context),
         find_impersonation_risk=find_risk,
     )
 
@@ -178,7 +201,7 @@ def _for_connectors(context: HostContext) -> connectors.CheckInput | None:
 
 
 def _for_patches(context: HostContext) -> OverdueUpdatesCheck:
-    previous = partial(context.find_previous_check_evidence, patches.UPDATES_ID)
+    previous = partial(_find_previous_evidence, context, patches.UPDATES_ID)
     days = context.node.patch.within_days
     other_units = [item.node.unit for item in context.other_services]
     return OverdueUpdatesCheck(
@@ -187,7 +210,8 @@ def _for_patches(context: HostContext) -> OverdueUpdatesCheck:
 
 
 def _for_redaction(context: HostContext) -> redaction.CheckInput:
-    logs, previous = context.service_role_input.layout.logs, context.find_previous_check_evidence
+    logs = context.service_role_input.layout.logs
+    previous = partial(_find_previous_evidence, context)
     return redaction.CheckInput(context.name, logs, context.node.redaction, previous)
 
 
@@ -195,7 +219,7 @@ def _for_evidence(context: HostContext) -> evidence.CheckInput:
     reports = Path(context.cluster.evidence_dir) / context.cluster.name
     inherit = partial(get_inheritance, signing=context.cluster.any_host.evidence.signing)
     return evidence.CheckInput(
-        context.cryptoperiods, reports, lambda: context.crypto_assets, inherit
+        context.cryptoperiods, reports, partial(list_role_assets, context), inherit
     )
 
 

@@ -51,7 +51,8 @@ from strongbox.workflows.verify.model import (
     KeyStore,
     parse_setting_name,
 )
-from strongbox.workflows.verify.role_checks import ROLE_CHECKS
+from strongbox.workflows.verify.role_assets import list_role_assets
+from strongbox.workflows.verify.role_checks import ROLE_CHECKS, list_role_checks
 from strongbox.workflows.verify.weaker_settings import find_weaker_settings
 
 _UNIT_PATH = re.compile(r"/etc/systemd/system/([^/]+\.(?:service|socket|timer))")
@@ -216,7 +217,7 @@ def _build_expected_host(
             }
         ),
         role_checks=[
-            *context.role_checks,
+            *list_role_checks(context),
             *bind_checks([check_accepted_risks], (node, weaker_lines)),
         ],
         metrics=metrics.textfile_directory if metrics else "",
@@ -228,7 +229,7 @@ def _build_expected_host(
         external_roots=_load_external_root_cas(cluster, node),
         company_roots=_load_company_roots(cluster, node),
         short_of=_find_compliance_shortfalls(node),
-        assets=lambda: context.crypto_assets,
+        assets=lambda: list_role_assets(context),
         cryptoperiods=context.cryptoperiods,
         ebs_only_volumes=[
             item.ebs_volume for item in node.volumes.layout.values() if item.encryption == "ebs"
@@ -415,12 +416,12 @@ def _find_switched_off_checks(
     if not ids:
         return {}
     # A role can cite fewer requirements for a check on this host, or on the broker that makes it.
-    role_checks = [*context.role_checks]
+    role_checks = list_role_checks(context)
     if _takeover_plaintext_ports(context) and context.brokers:
         first = get_host_context(cluster, context.choose_available_host(context.brokers))
         role_checks += (
             role_check
-            for role_check in first.role_checks
+            for role_check in list_role_checks(first)
             if role_check.check.id.startswith("access.")
         )
     checks = {

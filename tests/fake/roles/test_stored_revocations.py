@@ -4,9 +4,10 @@ import re
 
 import pytest
 
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.access.stored_revocations import encode_revocations
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
-from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
+from strongbox.roles.tls.host.revocation_file import HostRevocations
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer
 from tests.support.recorded import access

@@ -6,7 +6,7 @@ import pytest
 
 from strongbox.pki import revoked_hosts, trust_anchor
 from strongbox.pki.certificate_profiles import CaName
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.tls.rotation.participants import replaces_compromised_zookeeper_ca
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer

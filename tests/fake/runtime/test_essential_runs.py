@@ -8,9 +8,9 @@ import pytest
 
 from strongbox.pki import revoked_certificates
 from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.revoked_hosts import NO_SERIAL, list_own_subjects
 from strongbox.roles.tls.host.clock_probe import ClockReading
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.wiring.prechecks import deployed_commit
 from tests.fake.conftest import PROJECT, ended
 from tests.support.cluster.git_clones import commit_all, git

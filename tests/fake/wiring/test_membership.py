@@ -8,7 +8,7 @@ import pytest
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.pki import certified_hosts, revoked_hosts, trust_anchor
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.wiring.prechecks import deployed_commit
 from tests.fake.conftest import PROJECT, ended
 from tests.support.cluster.git_clones import commit_all, git

@@ -10,13 +10,14 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
 from strongbox.pki import certified_hosts, revoked_certificates, revoked_hosts
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.revoked_certificates import is_certificate_revoked
 from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.clock_probe import ClockReading
-from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
+from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.wiring import former_hosts
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer, problem

@@ -18,11 +18,11 @@ from strongbox.inventory.cluster import build_cluster
 from strongbox.pki import certificate_profiles as profiles
 from strongbox.pki import certified_hosts, issued_client_certs, revoked_certificates, revoked_hosts
 from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.hardening.files import NEEDRESTART
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedVolumes
 from strongbox.roles.volumes.names import luks_uuid

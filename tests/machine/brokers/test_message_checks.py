@@ -12,6 +12,7 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from strongbox_messages import Encryptor
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.host_calls import host_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.kafka.shell_commands import build_broker_connection
@@ -19,7 +20,6 @@ from strongbox.roles.messages import checks, signing_keys, stored_plaintext
 from strongbox.roles.messages.host.plaintext_search import survey_topics
 from strongbox.wiring.access import desired_access_state
 from strongbox.workflows.verify.evaluate import evaluate_check
-from strongbox.workflows.verify.model import CheckOutcome
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.hosts.call_replies import call_locally
 from tests.support.local.brokers.probes import access

@@ -10,14 +10,11 @@ import pytest
 from strongbox.engine.host.path_probes import sha256_of_file
 from strongbox.pki import certificate_profiles as profiles
 from strongbox.pki.external_crls import convert_listener_crls
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.keystores import encode_pem_keystore
 from strongbox.pki.revoked_certificates import identify_certificate
 from strongbox.roles.tls.host.certificate_uses import parse_certificate_uses
-from strongbox.roles.tls.host.revocation_file import (
-    RevocationEntry,
-    extend_host_revocations,
-    read_host_revocations,
-)
+from strongbox.roles.tls.host.revocation_file import extend_host_revocations, read_host_revocations
 from tests.machine.conftest import free_ports
 from tests.support.clients.tls_connections import HeldConnection
 from tests.support.execution.speed import HANGS_S, until

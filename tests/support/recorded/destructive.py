@@ -6,6 +6,7 @@ from dataclasses import replace
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.pki import certified_hosts, keystores, revoked_hosts, trust_anchor
 from strongbox.pki.certificate_profiles import CaName
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.protocol.kafka_api import Acl, ObservedQuorum, QuorumReplica
 from strongbox.roles.access.acl_format import _list_access_changes
 from strongbox.roles.access.plan import (
@@ -18,7 +19,6 @@ from strongbox.roles.access.plan import (
 from strongbox.roles.connectors import plan as connector_plan
 from strongbox.roles.ebs.host.disk_probe import NvmeDisk, ObservedHostDisks
 from strongbox.roles.kafka.host.scram_users import ScramDiff
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.services.host.metadata_logs import ObservedLog
 from tests.fake.conftest import PROJECT

@@ -2,12 +2,12 @@
 
 import datetime
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.compliance.crypto_assets import KeyKind, collect_assets
 from strongbox.compliance.cryptoperiods import Cryptoperiods, today_utc
 from strongbox.workflows.verify import evaluate
 from strongbox.workflows.verify.checks import check_key_age
 from strongbox.workflows.verify.key_age import check_key_ages
-from strongbox.workflows.verify.model import CheckOutcome
 
 THEN = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=400)
 EVERY_KIND = dict.fromkeys(map(str, KeyKind), 365)

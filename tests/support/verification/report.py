@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from rich.console import Console
 
-from strongbox.compliance.check_types import Check
+from strongbox.compliance.check_types import Check, CheckOutcome
 from strongbox.engine.file_plan import PathKind, PathState
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import CheckAnswer, HostInspection
 from strongbox.workflows.verify.report import VerificationReport, print_report
 from tests.support.verification.checks import declared, host_state, seen
 

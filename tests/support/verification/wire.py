@@ -2,13 +2,14 @@
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.pki import certificate_profiles
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.workflows.verify import evaluate
 from strongbox.workflows.verify.host.peer_tls_port_scan import scan_peer_ports
-from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import HostInspection
 from tests.support.hosts import call_replies
 from tests.support.pki.tls import CLUSTER, NOW, YEAR, make_cluster
 from tests.support.verification.checks import declared

@@ -18,6 +18,7 @@ from strongbox.pki import cluster_cas, issued_client_certs
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.client_keys import ClientKeys
 from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.private_keys import private_key_to_pem, spki_sha256
 from strongbox.pki.revoked_certificates import (
     add_revoked_certificates,
@@ -27,7 +28,6 @@ from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.expiry_report import report_client_certificates
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from tests.support.cli.client import site as site
 from tests.support.manual.folder_files import assert_all_listed
 from tests.support.pki import ca_directory

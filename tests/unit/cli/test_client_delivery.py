@@ -13,8 +13,8 @@ from strongbox.operator_io.atomic_write import lock_folder
 from strongbox.pki import revoked_certificates
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import RotationStage
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from tests.support.cli.client import site as site
 from tests.support.pki import ca_directory
 from tests.support.pki.ca_directory import anchor_of

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 import paramiko
 import pytest
 
+from strongbox.compliance import stored_reports
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.tls_port_spec import Listener
@@ -22,11 +23,11 @@ from strongbox.roles.connectors.settings import ConnectorsSettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
-from strongbox.workflows.verify import ssh_assets, stored_report_reader, tls_port_crypto_assets
+from strongbox.workflows.verify import ssh_assets, tls_port_crypto_assets
 from strongbox.workflows.verify.facts import fetch_tls_support
 from strongbox.workflows.verify.host import cipher_suites, peer_tls_port_scan
 from strongbox.workflows.verify.report import store_report
-from strongbox.workflows.verify.role_assets import ASSET_SOURCES
+from strongbox.workflows.verify.role_assets import ASSET_SOURCES, list_role_assets
 from tests.support.disks.simulated_volume import SimulatedVolume
 from tests.support.execution.speed import HANGS_S
 from tests.support.hosts.call_replies import call_locally
@@ -112,7 +113,7 @@ def test_crypto_inventory_of_all_roles_is_valid_and_contains_no_secret(site, ide
     site.client("payments")
     volume = SimulatedVolume.formatted(tmp_path / "records")
     list(volume.make_executor().run_key_steps_until_done())
-    listing = get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets + probed(
+    listing = list_role_assets(get_host_context(site.cluster("cluster.py"), "kafka1")) + probed(
         server(identities)
     )
     listing += AssetListing(tuple(list_luks_key_inventory_entries(volume.keys, volume.header())))
@@ -149,10 +150,10 @@ def test_key_without_a_creation_date_shows_the_date_of_the_first_report_that_lis
     for days, keys in enumerate((listing, AssetListing(), listing)):
         time = NOW + datetime.timedelta(days=days)
         last = store_report(
-            report(keys, time, first_listed=stored_report_reader.load_key_first_seen_dates(place)),
+            report(keys, time, first_listed=stored_reports.load_key_first_seen_dates(place)),
             str(tmp_path),
         )
-    assert stored_report_reader.load_key_first_seen_dates(place) == {
+    assert stored_reports.load_key_first_seen_dates(place) == {
         key.id: NOW.date() for key in listing.assets
     }
     assert f"unknown, in reports since {NOW.date()}" in (last / "report.html").read_text()
@@ -160,8 +161,8 @@ def test_key_without_a_creation_date_shows_the_date_of_the_first_report_that_lis
 
 def test_reports_of_earlier_releases_without_a_key_inventory_still_load():
     (place,) = (Path(__file__).parents[2] / "data/released/evidence").glob("*/")
-    assert stored_report_reader.load_key_first_seen_dates(place) == {}
-    assert stored_report_reader.load_stored_reports(place).reports
+    assert stored_reports.load_key_first_seen_dates(place) == {}
+    assert stored_reports.load_stored_reports(place).reports
 
 
 @contextmanager
@@ -270,7 +271,7 @@ def test_report_with_a_modified_file_is_rejected(tmp_path, name, change, words):
         path.unlink()
     elif change != "edit":
         sums.write_text(sums.read_text().replace(old, new))
-    reports, unread = stored_report_reader.load_stored_reports(folder.parent)
+    reports, unread = stored_reports.load_stored_reports(folder.parent)
     assert bool(reports) != bool(words) and words in unread.get(folder.name, "")
 
 
@@ -281,7 +282,7 @@ def test_password_in_the_vault_url_is_omitted_from_the_inventory(site):
         messages_vault_address=f"https://shop:{password}@vault.test:8200",
         messages_vault_token_file="/etc/token",
     )
-    listed = repr(get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets)
+    listed = repr(list_role_assets(get_host_context(site.cluster("cluster.py"), "kafka1")))
     assert "Vault at https://vault.test:8200" in listed and password not in listed
 
 

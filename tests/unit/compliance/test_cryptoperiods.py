@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 
-from strongbox.compliance.check_types import InspectionError
+from strongbox.compliance.check_types import CheckOutcome, InspectionError
 from strongbox.compliance.crypto_assets import (
     AES_256,
     AssetListing,
@@ -38,7 +38,6 @@ from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.token import Purpose
 from strongbox.wiring import get_host_context
 from strongbox.workflows.verify.key_age import check_key_ages, render_rotation_due_metrics
-from strongbox.workflows.verify.model import CheckOutcome
 from strongbox.workflows.verify.report import print_report, store_report
 from strongbox.workflows.verify.role_assets import ASSET_SOURCES
 from tests.support.disks.simulated_volume import SimulatedVolume

@@ -5,7 +5,8 @@ import fcntl
 import pytest
 
 from strongbox.pki import revoked_certificates, revoked_hosts
-from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
+from strongbox.pki.host.revocation_entry import RevocationEntry
+from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.host.run_lock import is_locked
 from strongbox.roles.tls.revocation_plan import RevocationScope, plan_revocations
 from tests.support.pki.crls import NOW

@@ -19,10 +19,10 @@ from strongbox.engine import host_identity
 from strongbox.pki import revoked_hosts, trust_anchor, trusted_csrs
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.client_keys import ClientKeys
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.keystores import certificate_fingerprint
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls import trusted_issuers
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from tests.support.pki.ca_directory import directory_of, load
 
 DATA = Path(__file__).parents[2] / "data"

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from strongbox.pki import issued_client_certs, revoked_certificates
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.clients import delivery
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from tests.support.cli.client import site as site
 from tests.support.pki.ca_directory import load, snapshot
 from tests.support.roles.messages.bundles import INVENTORY

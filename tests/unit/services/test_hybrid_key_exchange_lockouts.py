@@ -11,6 +11,7 @@ from itertools import count
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol import tls_hello
@@ -20,7 +21,7 @@ from strongbox.services.host.hybrid_support_probe import ClientHybridSupport, Pr
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchangePeer, find_hybrid_lockouts
 from strongbox.workflows.verify import evaluate, tls_port_checks
 from strongbox.workflows.verify.host import peer_tls_port_scan
-from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import HostInspection
 from tests.support.execution.speed import HANGS_S
 from tests.support.roles.clients.check_connection import check, made
 from tests.support.roles.clients.check_connection import cluster as cluster

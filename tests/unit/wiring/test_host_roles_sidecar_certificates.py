@@ -18,6 +18,7 @@ from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
 from strongbox.roles.tls.plan import decide_keystore_action
 from strongbox.wiring import get_host_context
+from strongbox.workflows.verify.role_checks import list_role_checks
 from tests.support.execution.speed import HANGS_S
 from tests.support.inventory.shared_hosts import declare_shared
 from tests.support.pki.tls import CLUSTER, YEAR
@@ -168,7 +169,7 @@ def test_external_forwarder_certificate_that_is_valid_for_a_cluster_host_is_repo
         zookeeper_archive=str(tmp_path / "kafka.tgz"), kafka_archive_sha512="0" * 128,
         zookeeper_archive_sha512="0" * 128,
     )  # fmt: skip
-    claims = get_host_context(declared, "kafka1").role_checks
+    claims = list_role_checks(get_host_context(declared, "kafka1"))
     (claim,) = (item for item in claims if item.check.id == "audit.identity")
     found = claim.evaluate().wrong
     assert f"certificate for {reported}, so" in found[0] if reported else not found

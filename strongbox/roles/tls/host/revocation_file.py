@@ -7,15 +7,14 @@ The file has these lines, and ``end`` as its last::
     crl LISTENER CA_ID ISSUER THIS_UPDATE NUMBER NEXT_UPDATE WIDTH SERIALS
     restored DEPLOY
 
-The first two are *entries*, which are never removed. ``before`` revokes the subject's certificates
-that were issued earlier, so it needs no record of them. A ``crl`` line is replaced by a newer
-one. Its ISSUER is DER in base64, and its SERIALS are padded to WIDTH, sorted and concatenated.
-While there is a ``restored`` line, the cluster admits no application: see `restore_gate`.
+The first two are *entries* (`pki.host.revocation_entry`), which are never removed. A ``crl`` line
+is replaced by a newer one. Its ISSUER is DER in base64, and its SERIALS are padded to WIDTH, sorted
+and concatenated. While there is a ``restored`` line, the cluster admits no application: see
+`restore_gate`.
 """
 
 from __future__ import annotations
 
-import datetime
 import fcntl
 import hashlib
 import os
@@ -25,6 +24,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from strongbox.pki.host.revocation_entry import (
+    parse_revocation_entry,
+)
 from strongbox.protocol.polling import poll
 from strongbox.services.host.service_state import read_runtime_file
 
@@ -35,35 +37,9 @@ UNITS = ("kafka", "kafka-controller", "kafka-connect")
 RESTORE_DEPLOYS = ("site", "access")
 # Each service keeps the list that it has loaded last (RevocationFile.java).
 _COPY = "/var/lib/strongbox-{unit}/revoked-certificates"
-_SERIAL = "(?:0|[1-9a-f][0-9a-f]{0,63})"
-_TIME = "2[0-9]{3}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}"
-_MAX_ENTRY_LENGTH = 2000
-_ENTRY = re.compile(
-    rf"(?:serial ({_SERIAL})|before ({_TIME})Z except ({_SERIAL}(?:,{_SERIAL})*)) (\w+=.+)"
-)
 _CRL = re.compile(
     r"crl (\w+ [0-9a-f]+) [A-Za-z0-9+/=]+ ([0-9]+) ([0-9]+) ([0-9]+) ([1-9][0-9]?) ([0-9a-f-]*)"
 )
-
-
-@dataclass(frozen=True)
-class RevocationEntry:
-    """A parsed entry: it has either ``serial``, or ``before`` (epoch seconds) and ``kept``."""
-
-    subject: str
-    serial: str = ""
-    before: int = 0
-    kept: tuple[str, ...] = ()
-
-    def __str__(self) -> str:
-        if self.serial:
-            return f"serial {self.serial} {self.subject}"
-        time = datetime.datetime.fromtimestamp(self.before, datetime.timezone.utc)
-        return f"before {time:%Y-%m-%dT%H:%M:%S}Z except {','.join(self.kept)} {self.subject}"
-
-    def revokes(self, subject: str, serial: str, issued_at: int) -> bool:
-        is_earlier = issued_at < self.before and serial not in self.kept
-        return subject == self.subject and (serial == self.serial or is_earlier)
 
 
 @dataclass(frozen=True)
@@ -117,20 +93,6 @@ class _Lines:
         crls = [self.crls[key][1] for key in sorted(self.crls)]
         awaited = [f"restored {name}" for name in RESTORE_DEPLOYS if name in self.restore_awaits]
         return "\n".join([*sorted({*self.entries}), *crls, *awaited, "end\n"]).encode()
-
-
-def parse_revocation_entry(line: str) -> RevocationEntry | None:
-    """Return the entry on a line, or None if it has none."""
-    match = _ENTRY.fullmatch(line)
-    if not match or not line.isprintable() or len(line) > _MAX_ENTRY_LENGTH:
-        return None
-    if match[1]:
-        return RevocationEntry(match[4], match[1])
-    try:
-        time = datetime.datetime.fromisoformat(f"{match[2]}+00:00")
-    except ValueError:
-        return None
-    return RevocationEntry(match[4], "", int(time.timestamp()), tuple(match[3].split(",")))
 
 
 def index_crl_lines(lines: Iterable[str]) -> dict[str, tuple[CrlSummary, str]]:

@@ -17,6 +17,7 @@ from strongbox.pki.certificate_profiles import (
     get_common_name,
 )
 from strongbox.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.issued_client_certs import ClientIdentity
 from strongbox.pki.revoked_certificates import (
     RevokedCertificatesError,
@@ -24,7 +25,6 @@ from strongbox.pki.revoked_certificates import (
     list_known_revocations,
 )
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.rotation.ca_plan import (

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 from pyrage import x25519
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.inventory.cluster import build_cluster
 from strongbox.pki import certificate_profiles
@@ -14,7 +15,6 @@ from strongbox.pki.producer_public_keys import read_signing_key_dates
 from strongbox.roles.connectors.host import secret_files
 from strongbox.roles.messages import signing_keys
 from strongbox.wiring import get_host_context
-from strongbox.workflows.verify.model import CheckOutcome
 from strongbox.workflows.verify.role_assets import ASSET_SOURCES
 from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 from tests.fake.conftest import ended

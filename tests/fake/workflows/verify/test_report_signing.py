@@ -12,12 +12,12 @@ from dataclasses import replace
 import pytest
 
 from strongbox.compliance.report_signing import ReportSigning, SigningError
-from strongbox.workflows.readiness import report_signers
-from strongbox.workflows.verify.report import store_report
-from strongbox.workflows.verify.stored_report_reader import (
+from strongbox.compliance.stored_reports import (
     find_previous_report,
     load_stored_reports,
 )
+from strongbox.workflows.readiness import report_signers
+from strongbox.workflows.verify.report import store_report
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.support.verification.report import FOUND, NOW, report
 

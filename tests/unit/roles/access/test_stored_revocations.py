@@ -3,6 +3,7 @@
 import datetime
 from pathlib import Path
 
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.access import stored_revocations
 from strongbox.roles.access.plan import (
     DesiredAccess,
@@ -11,7 +12,7 @@ from strongbox.roles.access.plan import (
     plan_access_changes,
 )
 from strongbox.roles.access.stored_revocations import encode_revocations, split_crl
-from strongbox.roles.tls.host.revocation_file import RevocationEntry, index_crl_lines
+from strongbox.roles.tls.host.revocation_file import index_crl_lines
 from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope
 
 _ENTRY = RevocationEntry("CN=orders,OU=clients,O=pay", "a1")

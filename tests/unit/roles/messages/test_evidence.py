@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from pyrage import x25519
 
-from strongbox.compliance.check_types import InspectionError
+from strongbox.compliance.check_types import CheckOutcome, InspectionError
 from strongbox.engine.call_format import HostCallError
 from strongbox.roles.messages import evidence
 from strongbox.roles.messages.checks import check_messages
@@ -15,7 +15,6 @@ from strongbox.roles.messages.evidence import (
 )
 from strongbox.roles.messages.host.record_sampler import NULL, RecordSample
 from strongbox.workflows.verify.evaluate import evaluate_check
-from strongbox.workflows.verify.model import CheckOutcome
 from tests.support.roles.messages.bundles import ORDERS, site
 from tests.support.roles.messages.evidence import newest
 

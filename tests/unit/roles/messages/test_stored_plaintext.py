@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.compliance.check_types import bind_checks
+from strongbox.compliance.check_types import CheckOutcome, bind_checks
 from strongbox.compliance.crypto_assets import AssetListing
+from strongbox.compliance.stored_reports import CarriedState
 from strongbox.roles.messages import checks
 from strongbox.roles.messages.host.plaintext_search import (
     OffsetRange,
@@ -19,8 +20,7 @@ from strongbox.roles.messages.refusal_evidence import evaluate_refusals
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
 from strongbox.workflows.verify.evaluate import evaluate_check
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome
-from strongbox.workflows.verify.stored_report_reader import CarriedState
+from strongbox.workflows.verify.model import CheckAnswer
 from tests.support.roles.messages.settings import ORDERS, load
 from tests.support.verification.crypto_assets import report
 

@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.pki import certificate_profiles, external_crls, revoked_certificates
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.tls import revocation_check, revocation_sync
 from strongbox.roles.tls.host.revocation_file import (
     HostRevocations,
-    RevocationEntry,
     extend_host_revocations,
     read_host_revocations,
 )

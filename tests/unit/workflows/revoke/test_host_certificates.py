@@ -2,8 +2,8 @@
 
 import pytest
 
+from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.workflows.revoke.host_certificates import _is_revoked
 
 START = 1_800_000_000

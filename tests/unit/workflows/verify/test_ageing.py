@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.services import cve_advisories
 from strongbox.services.release_lines import LINES
 from strongbox.system import distros
 from strongbox.workflows.verify.ageing import list_ageing_warnings
-from strongbox.workflows.verify.model import CheckOutcome
 from tests.support.verification.report import MODE, answer, report, shown
 
 DAY = datetime.timedelta(days=1)

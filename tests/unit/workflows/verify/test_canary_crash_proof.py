@@ -7,12 +7,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.workflows.verify import canary_crash_proof
 from strongbox.workflows.verify.canary_crash_proof import CrashTestBroker
 from strongbox.workflows.verify.host import canary_search, crash_steps
-from strongbox.workflows.verify.model import CheckOutcome
 from tests.support.execution.speed import HANGS_S
 from tests.support.hosts.call_replies import call_locally
 from tests.support.hosts.simulated_calls import local_host

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.workflows.verify import canary_crash_proof
 from strongbox.workflows.verify.host import canary_search
-from strongbox.workflows.verify.model import CheckOutcome
 from tests.support.hosts.simulated_calls import local_host
 from tests.support.verification.outcomes import DISK, EBS, hosts
 

@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from strongbox.compliance import controls
-from strongbox.compliance.check_types import Check, InspectionError
+from strongbox.compliance.check_types import Check, CheckOutcome, InspectionError
 from strongbox.compliance.controls import REQUIREMENTS
 from strongbox.engine.file_plan import ManagedDirectory, PathKind, PathState
 from strongbox.protocol import kafka_api
@@ -16,12 +16,7 @@ from strongbox.services import cve_advisories
 from strongbox.workflows.verify import broker_checks, evaluate, verification_inputs
 from strongbox.workflows.verify.facts import make_host_state_query
 from strongbox.workflows.verify.host.host_state import TreeRule
-from strongbox.workflows.verify.model import (
-    CheckAnswer,
-    CheckOutcome,
-    ExpectedBroker,
-    HostInspection,
-)
+from strongbox.workflows.verify.model import CheckAnswer, ExpectedBroker, HostInspection
 from strongbox.workflows.verify.process_checks import check_known_cves
 from tests.support.verification.checks import (
     FILE,

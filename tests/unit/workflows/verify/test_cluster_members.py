@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.call_format import HostCallError
 from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
@@ -17,7 +18,7 @@ from strongbox.services import lifecycle
 from strongbox.wiring.host_context import get_host_context
 from strongbox.workflows.verify import cluster_members
 from strongbox.workflows.verify.evaluate import evaluate_check
-from strongbox.workflows.verify.model import CheckOutcome
+from strongbox.workflows.verify.role_checks import list_role_checks
 from tests.support.verification.outcomes import declare
 
 FINDING, UNKNOWN, OFF, HOLDS = CheckOutcome
@@ -35,7 +36,7 @@ def judge(monkeypatch):
     monkeypatch.setattr(cluster_members, "fetch_quorum_status", lambda *_: None)
 
     def evaluate(cluster, name, workers=(), **replies):
-        monkeypatch.setattr(cluster_members, "_read_workers", lambda _: WorkerMembers(workers))
+        monkeypatch.setattr(cluster_members, "read_workers", lambda _: WorkerMembers(workers))
 
         def reply(_, host):
             if isinstance(replies[host], Exception):
@@ -45,7 +46,7 @@ def judge(monkeypatch):
         monkeypatch.setattr(cluster_members, "get_cached_or_query", reply)
         for function in ("get_cached_or_query", "query_uncached"):
             monkeypatch.setattr(lifecycle, function, reply)
-        checks = get_host_context(cluster, name).role_checks
+        checks = list_role_checks(get_host_context(cluster, name))
         (item,) = (it for it in checks if it.check.id == "cluster.members")
         (answer,) = evaluate_check(item.check, name, item.evaluate)
         return answer.outcome, " ".join(answer.evidence)

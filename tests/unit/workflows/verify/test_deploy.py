@@ -9,13 +9,13 @@ import pytest
 from paramiko import SSHException
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
-from strongbox.compliance.check_types import Check, RoleCheck
+from strongbox.compliance.check_types import Check, CheckOutcome, RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.engine.call_format import NEW_HOST
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.workflows.verify import canary_crash_proof, deploy, evaluate
 from strongbox.workflows.verify.canary_crash_proof import CrashTestBroker
-from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import HostInspection
 from strongbox.workflows.verify.report import VerificationReport
 from tests.support.hosts.call_replies import call_locally
 from tests.support.hosts.simulated_calls import local_host

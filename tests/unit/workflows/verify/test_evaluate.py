@@ -10,7 +10,13 @@ from unittest.mock import Mock
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from strongbox.compliance.check_types import Check, CheckResult, PassEvidence, RoleCheck
+from strongbox.compliance.check_types import (
+    Check,
+    CheckOutcome,
+    CheckResult,
+    PassEvidence,
+    RoleCheck,
+)
 from strongbox.engine import fact_cache
 from strongbox.engine.host.identity_files import IN_TPM, extract_certificate, generate_identity
 from strongbox.inventory.cluster import ROLES
@@ -27,7 +33,7 @@ from strongbox.workflows.verify.host.canary_search import Capture
 from strongbox.workflows.verify.host.crash_steps import can_attach_to_broker
 from strongbox.workflows.verify.host.host_state import HostState, Unreadable
 from strongbox.workflows.verify.host.port_scan_types import Handshake, PortScan
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import CheckAnswer, HostInspection
 from strongbox.workflows.verify.report import VerificationReport
 from strongbox.workflows.verify.role_checks import ROLE_CHECKS
 from tests.support.hosts.simulated_calls import local_host

@@ -5,12 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.protocol.kafka_api import DYNAMIC, OF_BROKER, ConfigEntry
 from strongbox.workflows.verify import broker_checks, evaluate, process_checks, verification_inputs
 from strongbox.workflows.verify.facts import make_host_state_query
 from strongbox.workflows.verify.host import collect_state
-from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import HostInspection
 from strongbox.workflows.verify.report import VerificationReport
 from tests.support.verification.checks import NOW, declared, host_state, seen
 from tests.support.verification.outcomes import STRICT, hosts

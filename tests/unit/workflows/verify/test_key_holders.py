@@ -11,6 +11,7 @@ from strongbox.custody.crypto_assets import list_wrapping_keys
 from strongbox.custody.settings import CustodySettings
 from strongbox.engine.settings import SettingsError
 from strongbox.wiring import get_host_context
+from strongbox.workflows.verify.role_assets import list_role_assets
 from tests.support.key_services.custody import bao as bao
 from tests.support.key_services.vault import ROOT
 from tests.support.roles.messages.bundles import ORDERS
@@ -24,7 +25,7 @@ ANNA, SAFE = str(IDENTITY.to_public()), str(x25519.Identity.generate().to_public
 def verify(site, **settings):
     site.write(**{"messages_topics": {"orders": ORDERS}} | settings)
     list_wrapping_keys.cache_clear()
-    return report(get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets)
+    return report(list_role_assets(get_host_context(site.cluster("cluster.py"), "kafka1")))
 
 
 def list_access(verified):

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import _evidence_accepted_problems
 from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.workflows.verify import evaluate
 from strongbox.workflows.verify.host.host_state import Jar
 from strongbox.workflows.verify.library_scan import LibraryScanner
-from strongbox.workflows.verify.model import CheckOutcome
 from strongbox.workflows.verify.process_checks import check_library_cves
 from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 from tests.support.roles.messages.bundles import site as site

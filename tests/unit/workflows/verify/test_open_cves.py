@@ -5,12 +5,13 @@ import json
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.inventory.cluster import _evidence_accepted_problems
 from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.services.cve_advisories import START, find_open_cves
 from strongbox.services.record_size_limit import KAFKA_3_OPTION, PROPERTY
 from strongbox.workflows.verify import evaluate
-from strongbox.workflows.verify.model import CheckOutcome, ExpectedBroker
+from strongbox.workflows.verify.model import ExpectedBroker
 from strongbox.workflows.verify.open_cves import find_unsafe_record_limits, split_off_accepted_cves
 from strongbox.workflows.verify.process_checks import check_known_cves
 from tests.support.verification.checks import declared, host_state, seen

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.compliance.check_types import CheckResult, PassEvidence
+from strongbox.compliance.check_types import CheckOutcome, CheckResult, PassEvidence
 from strongbox.workflows.verify import evaluate
-from strongbox.workflows.verify.model import CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import HostInspection
 from strongbox.workflows.verify.per_service import evaluate_for_each_service
 from tests.support.verification import wire as wire_support
 from tests.support.verification.checks import NOW, declared, host_state, seen

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.compliance.check_types import Check
+from strongbox.compliance.check_types import Check, CheckOutcome
 from strongbox.compliance.controls import map_checks_to_requirements
 from strongbox.compliance.crypto_assets import (
     AES_256_XTS,
@@ -20,7 +20,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.workflows.verify.evaluate import evaluate_all_checks
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import CheckAnswer, HostInspection
 from strongbox.workflows.verify.report import VerificationReport
 from strongbox.workflows.verify.verification_inputs import build_expected_hosts, list_all_checks
 from tests.support.verification.outcomes import EBS, declare, hosts

@@ -15,17 +15,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.cli import main
-from strongbox.engine.removed_settings import RENAMED_SETTINGS
-from strongbox.inventory.evidence_settings import EvidenceSettings
-from strongbox.workflows.verify.model import CheckOutcome
-from strongbox.workflows.verify.report_history import ReportHistory, format_failure_duration
-from strongbox.workflows.verify.setting_history import GitHistoryError, find_setting_commits
-from strongbox.workflows.verify.stored_report_reader import (
+from strongbox.compliance.check_types import CheckOutcome
+from strongbox.compliance.stored_reports import (
     StoredAnswer,
     StoredCheck,
     StoredReport,
     load_stored_reports,
 )
+from strongbox.engine.removed_settings import RENAMED_SETTINGS
+from strongbox.inventory.evidence_settings import EvidenceSettings
+from strongbox.workflows.verify.report_history import ReportHistory, format_failure_duration
+from strongbox.workflows.verify.setting_history import GitHistoryError, find_setting_commits
 from tests.fake.conftest import PROJECT
 
 RELEASED = PROJECT / "tests/data/released/evidence/payments"

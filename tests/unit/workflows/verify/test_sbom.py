@@ -7,12 +7,12 @@ import zipfile
 
 import pytest
 
+from strongbox.compliance.stored_reports import load_stored_reports
 from strongbox.engine.host.root_encryption import is_device_encrypted, is_root_encrypted
 from strongbox.workflows.verify.host.host_state import Unreadable
 from strongbox.workflows.verify.host.jar_listing import list_jars
 from strongbox.workflows.verify.model import HostInspection
 from strongbox.workflows.verify.report import VerificationReport, store_report
-from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.support.verification.cbom import validated
 from tests.support.verification.checks import declared
 from tests.support.verification.report import FOUND, NOW, inspected, shown

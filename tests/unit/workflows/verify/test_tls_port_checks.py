@@ -5,10 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.pki import certificate_profiles
 from strongbox.workflows.verify import evaluate
-from strongbox.workflows.verify.model import CheckOutcome, HostInspection, KeyStore
+from strongbox.workflows.verify.model import HostInspection, KeyStore
 from tests.support.pki.company_ca import ROOT
 from tests.support.pki.tls import CLUSTER, NOW, YEAR
 from tests.support.verification.checks import declared

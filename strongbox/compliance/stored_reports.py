@@ -13,9 +13,9 @@ from typing import Annotated, NamedTuple
 
 from pydantic import Field, TypeAdapter, ValidationError
 
+from strongbox.compliance.check_types import CheckOutcome
 from strongbox.compliance.report_signing import SIGNATURE, SUMS, ReportSigning, SigningError
 from strongbox.operator_io.limited_read import REPORT_LIMIT, FileTooLargeError, read_file
-from strongbox.workflows.verify.model import CheckOutcome
 
 CBOM, SBOM = "cbom.json", "sbom.json"
 _FOLDER = "[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{6}Z"
