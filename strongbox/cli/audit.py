@@ -6,7 +6,6 @@ import datetime
 import json
 import re
 import sys
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -14,7 +13,6 @@ from typing import Any, TypeVar
 
 import click
 from click.core import ParameterSource
-from pydantic_core import from_json
 from rich.console import Console
 
 from strongbox.cli.command_group import (
@@ -26,30 +24,34 @@ from strongbox.cli.command_group import (
     echo_advice,
 )
 from strongbox.cli.common import build_table, choose_inventory, optional_inventory
-from strongbox.operator_io.limited_read import REPORT_LIMIT, read_file
-from strongbox.operator_io.text import count_with_noun, decode_text, escape_unprintable
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.audit import event_format
-from strongbox.roles.audit.checkpoints import (
-    can_be_checkpointed,
-    checkpoints_by_log,
-    format_checkpoint,
-    parse_checkpoints,
-)
-from strongbox.roles.audit.exported_event_parser import ORIGINAL_FIELDS, read_exported_events
-from strongbox.roles.audit.host.event_fields import parse_event
+from strongbox.roles.audit.exported_event_parser import read_exported_events
 from strongbox.roles.audit.host.hash_chain import (
-    BEGINS_AFTER,
-    ChainReport,
     ChainSummary,
-    Checkpoints,
     verify_export_chains,
 )
-from strongbox.roles.audit.host.last_activity import find_last_activity, select_last_events
+from strongbox.roles.audit.host.last_activity import find_last_activity
 from strongbox.roles.audit.host.search import (
-    RESULT_BYTES,
     AuditSearchResult,
     EventFilter,
     filter_events,
+)
+from strongbox.workflows.audit.chain_check import (
+    collect_chains,
+    describe_foreign_lines,
+    describe_unchecked_logs,
+    describe_unconfirmed_rollbacks,
+    describe_unsavable_checkpoints,
+    is_broken,
+    read_checkpoints,
+    save_checkpoints,
+)
+from strongbox.workflows.audit.search_results import (
+    collect_events,
+    describe_covered_period,
+    describe_unsearched_events,
+    has_unread_log,
 )
 
 T = TypeVar("T")
@@ -180,7 +182,7 @@ def audit(
         results, all_answered = _search_last_activity(files, inventory, event_filter)
     else:
         results, all_answered = _search_events(files, inventory, event_filter, most)
-    events = _collect_events(results, last_activity=last_activity)
+    events = collect_events(results, last_activity=last_activity)
 
     if as_json:
         _print_events_as_logged(events)
@@ -189,11 +191,12 @@ def audit(
     if not events:
         _warn_of_no_match(is_last_day=is_last_day)
     for name, result in results.items():
-        _warn_of_unsearched_events(name, result)
+        for line in describe_unsearched_events(name, result):
+            _print_warning(line)
 
-    is_partial = not all_answered or _has_unread_log(results, last_activity=last_activity)
+    is_partial = not all_answered or has_unread_log(results, last_activity=last_activity)
     if last_activity:
-        _print_warning(_describe_covered_period(results, start, is_partial=is_partial))
+        _print_warning(describe_covered_period(results, start, is_partial=is_partial))
     has_foreign_lines = any(result.strange for result in results.values())
     if is_partial or (has_foreign_lines and not events):
         sys.exit(EXIT_UNKNOWN)
@@ -234,15 +237,6 @@ def _search_last_activity(
     )
 
 
-def _collect_events(results: Mapping[str, AuditSearchResult], *, last_activity: bool) -> list[str]:
-    """Return the events of all hosts; with `last_activity`, only each principal's last ones."""
-    lines = [line for result in results.values() for line in result.lines]
-    if not last_activity:
-        return lines
-    events = filter(None, (parse_event(line.encode()) for line in lines))
-    return [event.text.decode() for event in select_last_events(events)]
-
-
 def _print_events_as_logged(events: Sequence[str]) -> None:
     # Pipes and files get the exact text, which the hashes cover.
     printable = map(_escape_unprintable, events) if sys.stdout.isatty() else events
@@ -261,61 +255,6 @@ def _print_event_table(events: list[str], *, last_activity: bool) -> None:
 def _warn_of_no_match(*, is_last_day: bool) -> None:
     period = " in the last day: use --since to search further back" if is_last_day else ""
     _print_warning(f"no matching audit events{period}")
-
-
-def _warn_of_unsearched_events(name: str, result: AuditSearchResult) -> None:
-    """Print each reason why the result from the host or files `name` may lack events."""
-    if result.is_too_large:
-        _print_warning(
-            f"{name}: {result.left_out:,} older events omitted, as a host sends at most "
-            f"{RESULT_BYTES >> 20} MiB of events: search for them with --until, or narrow "
-            "the search"
-        )
-    elif result.left_out:
-        _print_warning(f"{name}: {result.left_out:,} older events omitted: raise --most")
-    if result.strange:
-        _print_warning(
-            f"{name}: {result.strange:,} lines are not audit events, and were not searched"
-        )
-    for folder in result.empty:
-        _print_warning(_format_no_events_warning(name, folder))
-    for loss in (*result.losses, *result.deleted):
-        _print_warning(f"the result may be incomplete: {event_format.describe_event_loss(loss)}")
-
-
-def _has_unread_log(results: Mapping[str, AuditSearchResult], *, last_activity: bool) -> bool:
-    """Return whether a log is empty or, for `last_activity`, was not searched in full."""
-    if any(result.empty for result in results.values()):
-        return True
-    if last_activity:
-        return any(result.left_out or not result.begins for result in results.values())
-    return False
-
-
-def _describe_covered_period(
-    results: Mapping[str, AuditSearchResult], since: int, *, is_partial: bool
-) -> str:
-    """Return from when on a principal that is not listed was not active."""
-    begins = {log: time for result in results.values() for log, time in result.begins.items()}
-    if is_partial:
-        return (
-            "INCOMPLETE: not every server's log was read, so a principal may be missing, or have "
-            "been active later"
-        )
-    newest = max(begins, key=begins.__getitem__)
-    reason = f", when the log of {newest} begins" if begins[newest] > since else ""
-    return (
-        f"{count_with_noun(len(begins), 'log')} searched, covering the time since "
-        f"{event_format.format_utc_ms(max(begins[newest], since))} UTC{reason}. A client's latest "
-        "requests are logged up to audit_period_s later"
-    )
-
-
-def _format_no_events_warning(host: str, folder: str) -> str:
-    return (
-        f"{host}: {folder} has no audit events: check that the host's volumes are open, and that "
-        "`strongbox run site` has run"
-    )
 
 
 def _escape_unprintable(line: str) -> str:
@@ -384,28 +323,31 @@ def check_(
     # A saved checkpoint supersedes the previous one, so verify against that one first.
     if not against and save and _has_content(save):
         against = save
-    checkpoints = _read_checkpoints(against) if against else {}
+    checkpoints = read_checkpoints(against) if against else {}
     results, all_answered = _query_files_or_hosts(
         files,
         inventory or context.parent.params["inventory"],
         read=lambda: verify_export_chains(read_exported_events(files), checkpoints),
         ask=lambda query, inventory: query.check_host_chains(inventory, checkpoints),
     )
-    servers = _collect_chains(results)
+    servers = collect_chains(results)
 
-    unknown = _describe_unchecked_logs(results, checkpoints)
-    rollbacks = _describe_unconfirmed_rollbacks(servers, restored)
+    unknown = describe_unchecked_logs(results, checkpoints)
+    rollbacks = describe_unconfirmed_rollbacks(servers, restored)
     if save:
-        unknown += _describe_unsavable_checkpoints(servers)
-    findings = [*_describe_foreign_lines(results), *rollbacks]
+        unknown += describe_unsavable_checkpoints(servers)
+    findings = [*describe_foreign_lines(results), *rollbacks]
     _print_chains(servers, [*findings, *unknown])
 
-    if findings or any(map(_is_broken, servers)):
+    if findings or any(map(is_broken, servers)):
         sys.exit(EXIT_FINDINGS)
     if unknown or not all_answered:
         sys.exit(EXIT_UNKNOWN)
     if save:
-        _save_checkpoints(save, servers)
+        save_checkpoints(save, servers)
+        _print_warning(
+            f"checkpoints saved in {save}: compare the log with them later, with --against"
+        )
     elif not against:
         _print_warning(
             "the newest events could be changed or removed unnoticed: see --save and --against"
@@ -417,141 +359,10 @@ def _has_content(path: Path) -> bool:
     return path.is_file() and path.stat().st_size > 0
 
 
-def _collect_chains(results: Mapping[str, ChainReport]) -> list[ChainSummary]:
-    """Return the chain of each server, or raise an error if there is none."""
-    servers = [server for result in results.values() for server in result.servers]
-    if not servers:
-        raise CliError(
-            "no audit events found: check that the files are exports of the audit log, or that the "
-            "hosts write one (see `strongbox help audit`)"
-        )
-    return servers
-
-
-def _is_broken(chain: ChainSummary) -> bool:
-    """Return whether a chain has a break. One that a receiver has reformatted is only unknown."""
-    return not (chain.is_intact or chain.is_reformatted)
-
-
-def _describe_unsavable_checkpoints(servers: Sequence[ChainSummary]) -> list[str]:
-    return [
-        f"{server.name}: no checkpoint can be saved, as the newest event has an invalid log name "
-        "or number: find out who wrote it"
-        for server in servers
-        if not can_be_checkpointed(server)
-    ]
-
-
-def _describe_foreign_lines(results: Mapping[str, ChainReport]) -> list[str]:
-    return [
-        f"{name}: {result.strange:,} lines are not audit events, and were not checked"
-        for name, result in results.items()
-        if result.strange
-    ]
-
-
 def _print_chains(servers: Sequence[ChainSummary], problems: Sequence[str]) -> None:
     summaries = [line for server in servers for line in event_format.format_chain_summary(server)]
     for line in (*summaries, *problems):
         click.echo(escape_unprintable(line))
-
-
-def _save_checkpoints(path: Path, servers: Sequence[ChainSummary]) -> None:
-    try:
-        with path.open("a") as file:
-            file.writelines(f"{format_checkpoint(server)}\n" for server in servers)
-    except OSError as error:
-        raise CliError(
-            f"--save: {path}: {error.strerror}; the checkpoints were not saved: choose a "
-            "writable file"
-        ) from None
-    _print_warning(f"checkpoints saved in {path}: compare the log with them later, with --against")
-
-
-def _describe_unconfirmed_rollbacks(
-    servers: Sequence[ChainSummary], restored: Sequence[datetime.datetime]
-) -> list[str]:
-    """Return a line for each day with rollbacks that ``--restored`` does not name."""
-    logs_by_day: dict[str, set[str]] = {}
-    for server in servers:
-        for rollback in server.rollbacks:
-            day = event_format.format_utc_ms(rollback.time).partition(" ")[0]
-            logs_by_day.setdefault(day, set()).add(server.name)
-    confirmed = {day.date().isoformat() for day in restored}
-    return [
-        f"{', '.join(sorted(logs))}: rolled back on {day}. After a restore or a power cut, confirm "
-        f"that with --restored {day}; otherwise find out who cut the log on the host"
-        for day, logs in sorted(logs_by_day.items())
-        if day not in confirmed
-    ]
-
-
-def _select_checkpoint_text(text: str) -> str:
-    """Return the baselines of the hosts that a report covers, or all of any other text.
-
-    A report also carries the checkpoints of removed hosts, and quotes what hosts have sent.
-    """
-    try:
-        report = from_json(text)
-        by_host = report["carried"]["baselines"].get("audit.chain", {})
-        return "\n".join(line for host in report["hosts"] for line in by_host.get(host, ()))
-    except (ValueError, KeyError, TypeError, AttributeError):
-        return text
-
-
-def _read_checkpoints(path: Path) -> Checkpoints:
-    try:
-        text = _select_checkpoint_text(decode_text(read_file(path, REPORT_LIMIT)))
-        checkpoints = checkpoints_by_log(parse_checkpoints(text))
-    except (OSError, ValueError) as error:
-        reason = getattr(error, "strerror", None) or "it is damaged, or not a checkpoint file"
-        raise CliError(
-            f"the checkpoints in {path} cannot be read: {reason}; give --against a file that "
-            "`strongbox audit check --save` wrote"
-        ) from None
-    if not checkpoints:
-        raise CliError(f"--against: {path} has no checkpoints: create it with --save")
-    return checkpoints
-
-
-def _describe_unchecked_logs(
-    results: Mapping[str, ChainReport], checkpoints: Checkpoints
-) -> list[str]:
-    """Return a line for each host, chain or checkpoint that could not be checked."""
-    lines, missing = list[str](), set(checkpoints)
-    for name, result in results.items():
-        lines += (_format_no_events_warning(name, folder) for folder in result.empty)
-        lines += (f"{name}: a log was not read to the end: {reason}" for reason in result.unread)
-        if not result.servers and not result.empty:
-            lines.append(f"{name}: no audit events found: see `strongbox help audit`")
-        if any(server.is_reformatted and not server.is_intact for server in result.servers):
-            lines.append(
-                f"{name}: the receiver has reformatted the events, so their hashes cannot be "
-                f"checked: export their original text ({ORIGINAL_FIELDS})"
-            )
-        missing -= {server.name for server in result.servers}
-        lines += (
-            f"{server.name}: the events begin after the checkpoint at event {server.checkpoint}: "
-            "without that event nothing is proven: use a newer checkpoint or an export that "
-            "includes it, or delete the log's lines from the file to start again"
-            for server in result.servers
-            if server.compared == BEGINS_AFTER
-        )
-    names = Counter(server.name for result in results.values() for server in result.servers)
-    return [
-        *lines,
-        *(
-            f"{log}: {count} logs have this name, and a checkpoint can stand for only one: find "
-            "out which host has a copy"
-            for log, count in names.items()
-            if count > 1
-        ),
-        *(
-            f"{log}: has a checkpoint, but no events: include its events in the check, or find out "
-            "who removed them"
-            for log in sorted(missing)
-        ),
-    ]
 
 
 def _query_files_or_hosts(
@@ -575,10 +386,10 @@ def _query_files_or_hosts(
             f"{error.message}; or give a file of audit events (--file FILE for a search, FILE "
             "for `audit check`)"
         ) from None
-    from strongbox.workflows import audit_search
+    from strongbox.workflows.audit import host_queries
 
     results, errors = {}, []
-    for name, result in ask(audit_search, inventory).items():
+    for name, result in ask(host_queries, inventory).items():
         if isinstance(result, Exception):
             errors.append(f"{name}: audit log could not be read: {result}")
         else:

@@ -10,7 +10,7 @@ from rich.console import Console
 
 from strongbox.cli.ca_chain_commands import ca_import, ca_request
 from strongbox.cli.ca_policy import ca_policy
-from strongbox.cli.ca_sign import ca_sign, list_issuers_files
+from strongbox.cli.ca_sign import ca_sign
 from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import (
     build_table,
@@ -21,20 +21,18 @@ from strongbox.cli.common import (
 )
 from strongbox.inventory.cluster import Cluster
 from strongbox.pki import (
-    ca_lifecycle,
-    ca_passphrase,
     cluster_cas,
     keystores,
     trust_anchor,
     trusted_csrs,
 )
 from strongbox.pki.ca_directory import CaDirectory, UnconvertedDirectoryError
-from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.settings import TlsSettings
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls import trusted_issuers
 from strongbox.roles.tls.keystore_diff import summarize_chain
-from strongbox.wiring.cluster_origin import has_history, record_origin
+from strongbox.workflows.ca.create_cas import create_missing_cas
+from strongbox.workflows.ca.listener_issuers import list_issuers_files
 
 
 @click.group()
@@ -104,48 +102,6 @@ def ca_init(inventory: str, replace_lost: bool = False) -> None:
 def _read_ca_entries(path: Path) -> set[str]:
     anchor = trust_anchor.read_anchor(path, skip_damage=True)
     return {entry for entry in anchor.entries if entry.startswith("ca ")} if anchor else set()
-
-
-def create_missing_cas(cluster: Cluster, replace_lost: bool = False) -> cluster_cas.ClusterCas:
-    """Create the CAs that the cluster needs, and return all of them.
-
-    :param replace_lost: also those that have existed, and whose certificates are missing.
-    :raises CaExistsError: if none is missing.
-    """
-
-    def confirm_replacement(names: list[CaName]) -> None:
-        if not replace_lost:
-            raise cluster_cas.CaError(
-                f"{cluster.ca_folder} lacks the certificates of CAs that this cluster has had "
-                f"({', '.join(names)}), and its hosts and clients would not trust new ones: run "
-                "`git pull`, or restore them from Git or a backup. Only if they are lost, or "
-                "their creation was interrupted, run `strongbox ca init -i INVENTORY "
-                "--replace-lost`"
-            )
-
-    settings = cluster.any_host.tls
-    keyring = cluster_cas.CaKeyring.from_settings(settings)
-    if not keyring.service:
-        ca_passphrase.require_strong_passphrase(keyring.get_passphrase())
-    is_new = not any(cluster_cas.list_ca_certificate_files(cluster.ca_folder))
-    is_new_cluster = not has_history(cluster)
-    cas = ca_lifecycle.create_initial_cas(
-        settings.ca_dir,
-        cluster.name,
-        keyring,
-        datetime.datetime.now(datetime.UTC),
-        days=settings.ca_days,
-        key_type=settings.key_type,
-        names=[name for name in CaName if name is not CaName.ZOOKEEPER or cluster.zookeepers],
-        confirm_replacement=confirm_replacement,
-    )
-    if is_new:  # so no record is from an earlier release
-        records = TrustedRecords.locate(cas.folder, settings.trust_dir)
-        records.drop(records.list_bundle_names())
-        records.mark_complete()
-    if is_new_cluster:
-        record_origin(cluster)
-    return cas
 
 
 @ca.command(name="show")

@@ -23,7 +23,6 @@ from strongbox.custody.protocol import CustodyError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
-from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     INVENTORY_VARIABLE,
@@ -134,23 +133,6 @@ def build_table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
 
 def print_json(document: object) -> None:
     click.echo(json.dumps(document, indent=2))
-
-
-def ask_to_confirm(question: str) -> bool:
-    """Ask a question that the command's ``-y`` answers. The answer may come from a pipe.
-
-    :raises CliError: if there is no input.
-    """
-    try:
-        return prompts.confirm(question)
-    except click.Abort:
-        if sys.stdin.isatty():
-            raise
-        click.echo()
-        raise CliError(
-            "there is no terminal to confirm on, so nothing was changed: check the lines above, "
-            "and run this again with -y"
-        ) from None
 
 
 @contextmanager

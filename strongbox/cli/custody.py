@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
-from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 from rich.console import Console
 
-from strongbox.cli.command_group import CliError, echo_advice
+from strongbox.cli.command_group import CliError
 from strongbox.cli.common import (
     build_table,
     end_with_next_steps,
@@ -21,19 +17,21 @@ from strongbox.cli.common import (
     load_cluster_for_cli,
 )
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
-from strongbox.custody import age, age_identity, kms_policy, recovery_key_format
-from strongbox.custody.key_backup_file import KeyBackupError
+from strongbox.custody import age, age_identity
 from strongbox.custody.key_backups import KeyBackupStore
-from strongbox.custody.kms_policy import KmsKeyPrincipals
-from strongbox.custody.new_holders import describe_new_holders
-from strongbox.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
-from strongbox.custody.recovery_key_format import RecoveryKeyError
 from strongbox.engine.settings import SettingsError
-from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import git
 from strongbox.operator_io.suggested_commands import (
     format_inventory_option,
+)
+from strongbox.workflows.custody.key_backups import (
+    describe_key_backups,
+    unwrap_recovery_key,
+)
+from strongbox.workflows.custody.key_service_policy import render_policy
+from strongbox.workflows.custody.rewrap import (
+    rewrap_key_backups,
 )
 
 _ACCOUNT = "arn:aws:iam::ACCOUNT:role/"
@@ -146,21 +144,7 @@ def show(inventory: str, as_json: bool = False) -> None:
     settings = cluster.any_host.custody
     backend = settings.create_key_wrapper()
     records = KeyBackupStore(settings.records_dir, backend)
-    volumes: list[dict[str, Any]] = []
-    for context in _list_volume_key_contexts(cluster, records):
-        recoveries = records.list_recovery_keys(context)
-        headers = records.list_header_backups(context)
-        volumes.append(
-            {
-                "host": context.host,
-                "volume": context.volume,
-                "recovery_key_epoch": recoveries[0].epoch if recoveries else None,
-                "header_backup_epoch": headers[0].epoch if headers else None,
-                "wrapped_as_declared": records.is_current(context)
-                if recoveries or headers
-                else None,
-            }
-        )
+    volumes = describe_key_backups(cluster, records)
     holders = dict(age.get_named_recipients(settings.recipients))
     if as_json:
         document = {"custody": backend.describe(), "directory": settings.records_dir}
@@ -214,32 +198,13 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
       strongbox custody recover kafka1 main
     """
     cluster = load_cluster_for_cli(inventory)
-    settings = cluster.any_host.custody
     if not (sys.stdout.isatty() or yes_print):
         raise CliError(
             "the output is not a terminal, and anyone who reads the recovery key can open the "
             "volume: add --yes-print to print it anyway"
         )
-    backend = settings.create_key_wrapper()
-    context = KeyContext(cluster.name, _resolve_hostname(cluster, host), volume, "recovery")
-    backups = KeyBackupStore(settings.records_dir, backend).list_recovery_keys(context)
-    matches = [item for item in backups if epoch in (None, item.epoch)]
-    if not matches:
-        raise CliError(
-            f"there is no {context} in {settings.records_dir}"
-            + (f" with epoch {epoch}" if backups else "")
-            + ": `strongbox custody show -i INVENTORY` lists the key backups"
-        )
-    try:
-        key = recovery_key_format.parse_recovery_key(
-            backend.unwrap(matches[0].wrapped, context).decode("ascii", "replace")
-        )
-    except RecoveryKeyError:
-        raise CliError(
-            f"the key backup of the {context} does not contain a valid recovery key: "
-            f"restore {matches[0].path} from version control"
-        ) from None
-    click.echo(f"{context}, epoch {matches[0].epoch}; it opens the volume:", err=True)
+    context, epoch, key = unwrap_recovery_key(cluster, host, volume, epoch)
+    click.echo(f"{context}, epoch {epoch}; it opens the volume:", err=True)
     click.echo(key.reveal())
 
 
@@ -258,67 +223,8 @@ def rewrap(inventory: str) -> None:
       strongbox custody rewrap
     """
     cluster = load_cluster_for_cli(inventory)
-    settings = cluster.any_host.custody
-    wrapper = settings.create_key_wrapper()
-    records = KeyBackupStore(settings.records_dir, wrapper)
-    contexts = records.list_backed_up_volumes(cluster.name)
-    wrapped = []
-    for context in contexts:
-        with suppress(KeyBackupError):  # reported below
-            backups = (*records.list_recovery_keys(context), *records.list_header_backups(context))
-            wrapped += [item.wrapped for item in backups]
-    for line in describe_new_holders(wrapper, wrapped):
-        echo_advice(line, err=True)
-    with end_with_next_steps([Path(settings.records_dir)]):
-        changed = _rewrap_volumes(records, contexts, settings.records_dir)
-        labelled = sum(key.scheme == age.SCHEME and wrapper.is_current(key) for key in wrapped)
-        if labelled and not _has_recipients_identity(wrapper):
-            click.echo(
-                f"strongbox: {labelled} key backups are labelled as current but were not checked, "
-                "and anyone can change a label: run this again with the identity of a listed "
-                "recipient",
-                err=True,
-            )
-        elif not changed:
-            click.echo("nothing to do: every key backup is wrapped as declared")
-
-
-def _rewrap_volumes(records: KeyBackupStore, contexts: Sequence[KeyContext], folder: str) -> int:
-    """Return how many key backups were rewrapped. Raise at the end if some could not be."""
-    changed, failed, is_unreachable = 0, [], False
-    for context in contexts:
-        try:
-            count = records.rewrap(context)
-        except (KeyBackupError, CustodyError) as error:
-            failed.append(str(error))
-            if is_unreachable := isinstance(error, CustodyAway):
-                break  # each further request would wait for a timeout too
-            continue
-        if count:
-            click.echo(f"{context.host} {context.volume}: {count} key backups rewrapped")
-        changed += count
-    if failed:
-        removal_hint = f", or delete the folders of permanently removed volumes from {folder}"
-        failed.append(
-            f"{changed} key backups were rewrapped; run the command again to "
-            f"finish{'' if is_unreachable else removal_hint}"
-        )
-        raise CliError("\n".join(dict.fromkeys(failed)))
-    if changed:
-        click.echo(
-            "strongbox: disk snapshots from before a volume's re-encryption or replacement become "
-            "unreadable without the former age identity or wrapping key: keep it as long as such "
-            "snapshots (see `strongbox help backup`)",
-            err=True,
-        )
-    return changed
-
-
-def _has_recipients_identity(wrapper: Custody) -> bool:
-    try:
-        return bool(wrapper.opened_as())
-    except CustodyError:
-        return False
+    with end_with_next_steps([Path(cluster.any_host.custody.records_dir)]):
+        rewrap_key_backups(cluster)
 
 
 @custody.command()
@@ -364,64 +270,13 @@ def policy(
       aws kms put-key-policy --key-id ARN --policy-name default --policy file://key.json
     """
     cluster = load_cluster_for_cli(inventory)
-    settings = cluster.any_host.custody
-    boot_unlock_hosts = [
-        node.volumes_host
-        for node in cluster.nodes.values()
-        if node.volumes.unlock == "boot" and not node.volumes.unencrypted
-    ]
-    if settings.kind != "aws-kms":
-        text = settings.render_key_service_setup(cluster.name, boot_unlock_hosts)
-        if not text:
-            raise CliError(
-                f"custody_kind is {settings.kind!r}: it uses no key service, so there is no policy "
-                "to print"
-            )
-        click.echo(text)
-        return
-    arn = settings.kms_key
-    role = partial(kms_policy.fill_account_in_role_arn, arn)
-    hosts = {name: role(host_role).replace("{host}", name) for name in boot_unlock_hosts}
-    principals = KmsKeyPrincipals(role(admin_role), role(controller_role), hosts)
-    host_policies = {
-        host: kms_policy.build_host_kms_policy(arn, cluster.name, host) for host in hosts
-    }
-    key = kms_policy.build_wrapping_key_policy(arn, cluster.name, principals)
-    controller = kms_policy.build_operator_kms_policy(arn, cluster.name)
-    document: object = {"key": key, "controller": controller, "hosts": host_policies}
-    if only:
-        name = _resolve_hostname(cluster, only)
-        if name not in host_policies:
-            raise CliError(
-                f"{only} needs no IAM role, so it has no policy: only hosts with encrypted volumes "
-                "and volumes_unlock = 'boot' call KMS"
-            )
-        document = host_policies[name]
-    elif part:
-        document = {"key": key, "controller": controller}[part]
-    if part != "key":
-        click.echo(json.dumps(document, indent=2))
-        return
-    click.echo(kms_policy.format_policy_json(key, "set volumes_unlock = 'boot' on fewer hosts"))
-
-
-def _resolve_hostname(cluster: Cluster, host: str) -> str:
-    """Return the host name of the volumes for an inventory name. Any other name, such as a removed
-    host's, is unchanged.
-    """
-    node = cluster.nodes.get(host)
-    return node.volumes_host if node else host
-
-
-def _list_volume_key_contexts(cluster: Cluster, records: KeyBackupStore) -> list[KeyContext]:
-    """Return the cluster, host and volume name of each LUKS volume that is declared or has key
-    backups.
-    """
-    declared_volumes = {
-        KeyContext(cluster.name, node.volumes_host, volume, "")
-        for node in cluster.nodes.values()
-        for volume, item in node.volumes.layout.items()
-        if item.encryption == "luks"
-    }
-    all_volumes = declared_volumes | set(records.list_backed_up_volumes(cluster.name))
-    return sorted(all_volumes, key=lambda item: (item.host, item.volume))
+    click.echo(
+        render_policy(
+            cluster,
+            admin_role=admin_role,
+            controller_role=controller_role,
+            host_role=host_role,
+            part=part,
+            only=only,
+        )
+    )

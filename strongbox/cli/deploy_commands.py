@@ -17,7 +17,7 @@ from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.run_output_lines import format_step
 from strongbox.services.dynamic_settings import UNDECLARED, UNREAD
-from strongbox.workflows import drift as drift_check
+from strongbox.workflows.drift import DriftUnknownError, dry_run_cluster, dry_run_deploy
 
 
 class _DriftCommand(InventoryFirstCommand):
@@ -72,11 +72,11 @@ def drift(
     deploys, skipped = list_deploys(), ",".join(skip_hosts)
     try:
         if deploy is None:
-            drifts, dry_run_output = drift_check.dry_run_cluster(inventory, deploys, skipped)
+            drifts, dry_run_output = dry_run_cluster(inventory, deploys, skipped)
         else:
             deploy = deploys.get(deploy.replace("_", "-"), deploy)
-            drifts, dry_run_output = drift_check.dry_run_deploy(inventory, deploy, skipped)
-    except drift_check.DriftUnknownError as error:
+            drifts, dry_run_output = dry_run_deploy(inventory, deploy, skipped)
+    except DriftUnknownError as error:
         echo_advice(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(EXIT_UNKNOWN)
     lines = dry_run_output.splitlines(True)

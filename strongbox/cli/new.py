@@ -13,14 +13,14 @@ import click
 from click.core import ParameterSource
 
 from strongbox.cli.command_group import CliError
-from strongbox.cli.new_cluster import create_cluster
-from strongbox.cli.new_dialog import Dialog, parse_by_host, parse_targets, validate_application
+from strongbox.engine.settings import validate_principal_name
 from strongbox.inventory.secret_files import list_secret_paths, list_shared_paths
 from strongbox.operator_io import git
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
-from strongbox.workflows import new as project
-from strongbox.workflows.new import declaration
+from strongbox.workflows.new import declaration, folder_template
+from strongbox.workflows.new.create_cluster import create_cluster
+from strongbox.workflows.new.dialog import Dialog, parse_by_host, parse_targets
 from strongbox.workflows.new.git_attributes import protect_line_endings
 from strongbox.workflows.new.pipelines import PIPELINES, describe_pipeline_problems, write_pipeline
 
@@ -28,6 +28,13 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
 _READINESS = "afterwards, `strongbox readiness` lists what the cluster lacks for production"
 _WEAKER = ("volumes_unencrypted", "hardening_kernel_unprotected",
            "kafka_allow_acks_from_one_replica")  # fmt: skip
+
+
+def validate_application(_: click.Context, __: click.Parameter, name: str | None) -> str | None:
+    try:
+        return name if name is None else validate_principal_name(name)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
 
 
 @click.command()
@@ -135,7 +142,7 @@ _WEAKER = ("volumes_unencrypted", "hardening_kernel_unprotected",
 @click.option(
     "--on",
     "place",
-    type=click.Choice([*project.EXAMPLES]),
+    type=click.Choice([*folder_template.EXAMPLES]),
     default="premises",
     show_default=True,
     help="Without hosts: selects the example inventory.",
@@ -179,7 +186,7 @@ def new(
     _reject_conflicting_layout(hosts, count, platform=place, controllers=options["controllers"])
     try:
         missing_rules = _check_git(folder)
-        is_update = not hosts and not count and project.has_cluster(folder)
+        is_update = not hosts and not count and folder_template.has_cluster(folder)
         has_new_attributes = is_update and protect_line_endings(folder)
         if has_new_attributes:
             click.echo("added to .gitattributes: rules that keep line endings")
@@ -254,7 +261,7 @@ def _warn_of_folder_problems(folder: Path) -> None:
     for problem in describe_pipeline_problems(folder):
         click.echo(f"warning: {problem}", err=True)
     git.warn_of_ignored_files(folder, list_shared_paths(folder), is_new=True)
-    if not project.names_a_package(folder):
+    if not folder_template.names_a_package(folder):
         click.echo(
             "note: requirements.txt names no package, so colleagues and pipelines cannot "
             "install strongbox from it: add its wheel or git+URL@COMMIT (see "
@@ -265,10 +272,10 @@ def _warn_of_folder_problems(folder: Path) -> None:
 
 def _check_git(folder: Path) -> list[str]:
     """Return the rules that .gitignore lacks. If they cannot help, refuse only a new cluster."""
-    is_existing, file = project.has_cluster(folder), folder / git.IGNORE_FILE
+    is_existing, file = folder_template.has_cluster(folder), folder / git.IGNORE_FILE
     git.refuse_tracked_secrets(folder, list_secret_paths(folder), only_warn=is_existing)
     try:
-        rules = project.list_missing_ignore_rules(folder)
+        rules = folder_template.list_missing_ignore_rules(folder)
         if rules and not os.access(file, os.W_OK):
             raise OperatorError(f"{file} lacks rules for secrets: make it writable")
     except OperatorError as error:
@@ -309,12 +316,12 @@ def _create_with_examples(
         )
     shared = declaration.make_example_hosts(count) if count in (1, 3) else []
     replaced = declaration.render_host_files(folder.name, shared) if shared else {}
-    added = project.write(folder, platform, replaced)
+    added = folder_template.write(folder, platform, replaced)
     if count == 1:
         click.echo(f"note: {NO_REDUNDANCY}")
-    if not project.has_current_lock(folder):
+    if not folder_template.has_current_lock(folder):
         click.echo(
-            f"{project.LOCK} is not this version's, and is kept: see "
+            f"{folder_template.LOCK} is not this version's, and is kept: see "
             "`strongbox help upgrade-strongbox`",
             err=True,
         )

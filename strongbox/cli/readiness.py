@@ -8,7 +8,6 @@ import sys
 import textwrap
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from pathlib import Path
 
 import click
 
@@ -17,12 +16,12 @@ from strongbox.cli.common import inventory_option, json_option, print_json
 from strongbox.compliance.acceptance import REASON_PLACEHOLDER
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
-from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.workflows import new
-from strongbox.workflows.new.pipelines import PIPELINES, describe_pipeline_problems
+from strongbox.workflows.new.pipelines import (
+    find_renewal_pipeline_problems,
+)
 from strongbox.workflows.readiness.missing_items import (
     EARLIER_RELEASES,
     FOLDER_IN_GIT,
@@ -79,7 +78,7 @@ def readiness(inventory: str, as_json: bool, ids: Sequence[str] = (), is_all: bo
     remove_passphrase_from_env(cluster)
     places = SettingPlaces(hosts, inventory)
     try:
-        items = assess_readiness(cluster, places, _find_pipeline_problems())
+        items = assess_readiness(cluster, places, find_renewal_pipeline_problems())
     except OSError as error:
         raise CliError(f"{error.filename}: {error.strerror}: make it readable") from None
     if ids:
@@ -96,23 +95,6 @@ def readiness(inventory: str, as_json: bool, ids: Sequence[str] = (), is_all: bo
         lines = [*body, *_format_totals(cluster, items)]
     click.echo("\n".join(map(escape_unprintable, lines)))
     sys.exit(code)
-
-
-def _find_pipeline_problems() -> list[str] | None:
-    """Return what is wrong with the folder's pipeline; None if it has none that renews."""
-
-    def has_renewal(name: str) -> bool:
-        return Path(name).is_file() and b"renew" in read_file(Path(name))
-
-    if not (has_renewal("ci/run") and any(map(has_renewal, PIPELINES.values()))):
-        return None
-    problems = [*describe_pipeline_problems(Path.cwd())]
-    if not new.names_a_package(Path.cwd()):
-        problems.append(
-            "requirements.txt names no package, so the pipeline cannot install strongbox: add its "
-            "wheel or git+URL@COMMIT (see `strongbox help upgrade-strongbox`)"
-        )
-    return problems
 
 
 def _select(items: Sequence[Item], state: State) -> list[Item]:

@@ -24,7 +24,7 @@ class ManagedDirectory:
     path: str
     owner: str
     group: str
-    mode: str = "700"
+    mode: str
 
 
 @dataclass(frozen=True)

@@ -73,7 +73,7 @@ class HostInputs(ABC):
 
     def __init__(
         self,
-        cluster_context: ClusterInputs[Self],
+        cluster_context: ClusterInputs[Any],
         node: DeclaredHost,
         whole_host: Self | None = None,
     ) -> None:

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.roles.connectors.plugins import EncryptionConverter
-from strongbox.workflows import new as project_folder
+from strongbox.workflows.new import folder_template
 from tests.fake.conftest import PROJECT
 from tests.support.execution.thorough import takes_long
 from tests.support.releases.installed_package import Repository, environment, install
@@ -113,8 +113,8 @@ def test_requirement_has_the_wheels_digest_whatever_format_the_installer_recorde
     wheel.write_bytes(b"a wheel")
     origin = json.dumps({"url": wheel.as_uri() + named, "archive_info": written})
     installed = SimpleNamespace(version="1", read_text=lambda _: origin)
-    monkeypatch.setattr(project_folder, "distribution", lambda _: installed)
-    assert project_folder.requirement() == (f"kafka-strongbox @ {wheel.as_uri()}#sha256={DIGEST}")
+    monkeypatch.setattr(folder_template, "distribution", lambda _: installed)
+    assert folder_template.requirement() == (f"kafka-strongbox @ {wheel.as_uri()}#sha256={DIGEST}")
 
 
 @takes_long
@@ -153,7 +153,7 @@ def test_new_in_a_renamed_checkout_adds_no_example_files(new, tmp_path):
     folder = shutil.copytree(new, tmp_path / "kafka_hosts")
     (folder / "deploys/unlock.py").unlink()
     (folder / "group_data/payments.py").unlink()
-    assert project_folder.write(folder, "premises") == [folder / "deploys/unlock.py"]
+    assert folder_template.write(folder, "premises") == [folder / "deploys/unlock.py"]
 
 
 def test_new_leaves_no_partial_file_on_a_full_disk(tmp_path, monkeypatch):
@@ -164,5 +164,5 @@ def test_new_leaves_no_partial_file_on_a_full_disk(tmp_path, monkeypatch):
 
     monkeypatch.setattr("os.fsync", full)
     with pytest.raises(OSError, match="No space"):
-        project_folder.write(tmp_path / "payments", "premises")
+        folder_template.write(tmp_path / "payments", "premises")
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]

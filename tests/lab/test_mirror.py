@@ -19,8 +19,8 @@ import pytest
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, MIRRORMAKER_4, Release, build
-from strongbox.cli.mirror import MIRROR_ACLS
 from strongbox.custody import age_identity
+from strongbox.workflows.mirror.mirrormaker_config import MIRROR_ACLS
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.mirrored_site import ALONE, SEND, Site
 from tests.support.cluster.topologies import lab_beside

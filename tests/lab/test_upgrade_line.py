@@ -11,7 +11,7 @@ import pytest
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_4, KAFKA_4_PREVIOUS
-from strongbox.cli.mirror import MIRROR_ACLS
+from strongbox.workflows.mirror.mirrormaker_config import MIRROR_ACLS
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.mirrored_site import Site
 from tests.support.cluster.topologies import lab_beside

@@ -313,13 +313,15 @@ WRITERS = {
 #: The modules that write files on the operator's machine. A new one needs a row in the manual for
 #: its files, and a step in `Folder` that creates them.
 WRITING_MODULES = """
-    cli/ca_chain_commands cli/evidence cli/metrics cli/mirror cli/new_cluster
+    cli/evidence cli/metrics workflows/ca/import_chains workflows/ca/request_chains
+    workflows/mirror/mirrormaker_config workflows/new/create_cluster
     compliance/report_signing custody/age_identity custody/header_backup_list custody/key_backups
     custody/recovery_drill_log engine/console_fingerprints engine/host_enrollment pki/ca_directory
     pki/ca_lifecycle pki/external_ca pki/issued_client_certs pki/key_services/ca_key_creation
     pki/revoked_certificates pki/trust_anchor roles/clients/client_bundle
     roles/messages/signing_keys roles/volumes/erasure_log workflows/certs/expiry_formats
-    workflows/mirror/progress workflows/new/__init__ workflows/new/pipelines workflows/verify/report
+    workflows/mirror/progress workflows/new/folder_template workflows/new/pipelines
+    workflows/verify/report
 """
 
 

@@ -145,5 +145,5 @@ def broker_directories(
     return layout.directories(
         layout.audit_directory,
         *(ManagedDirectory(mount, "root", USER, "750") for mount in data_volumes),
-        *(ManagedDirectory(f"{mount}/kafka", USER, USER) for mount in data_volumes),
+        *(ManagedDirectory(f"{mount}/kafka", USER, USER, mode="700") for mount in data_volumes),
     )

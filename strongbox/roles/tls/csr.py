@@ -27,16 +27,13 @@ from strongbox.pki.external_csr_signer import SignerError, SignerUnavailableErro
 from strongbox.pki.private_keys import spki_sha256
 from strongbox.roles.tls.facts import make_csr_call
 from strongbox.roles.tls.host.openssl_calls import generate_key
-from strongbox.roles.tls.keystore_diff import (
-    DesiredStore,
-    format_certificate_time,
-    renewal_due_time,
-)
+from strongbox.roles.tls.keystore_diff import DesiredStore, format_certificate_time
 from strongbox.roles.tls.plan import (
     StoreDecision,
     decide_keystore_action,
     validate_external_ca_response,
 )
+from strongbox.roles.tls.renewal_due import renewal_due_time
 from strongbox.roles.tls.store_specs import HostCertificates
 
 _SIGNING = RLock()

@@ -18,7 +18,8 @@ from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
-from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
+from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
+from strongbox.roles.tls.renewal_due import renewal_due_time
 
 SITE = "strongbox run site"
 RENEW = "strongbox run rotate-certs"

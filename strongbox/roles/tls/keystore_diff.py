@@ -33,6 +33,7 @@ from strongbox.pki.external_ca import (
     describe_cert_signing_extensions,
 )
 from strongbox.pki.keystores import certificate_fingerprints
+from strongbox.roles.tls.renewal_due import renewal_due_time
 
 E = TypeVar("E", bound=x509.ExtensionType)
 
@@ -336,12 +337,6 @@ def certificate_issue_time(
     start = leaf.not_valid_before_utc
     validity_s = int((leaf.not_valid_after_utc - start).total_seconds())
     return start + max(CLOCK_SKEW, infer_backdating(validity_s, backdated))
-
-
-def renewal_due_time(certificate: x509.Certificate, fraction: float) -> datetime.datetime:
-    """Return the time from which less than *fraction* of the certificate's lifetime remains."""
-    end = certificate.not_valid_after_utc
-    return end - (end - certificate.not_valid_before_utc) * fraction
 
 
 def is_issued_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:

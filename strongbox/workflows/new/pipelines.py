@@ -7,6 +7,7 @@ from pathlib import Path
 
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.limited_read import read_file
+from strongbox.workflows.new import folder_template
 
 #: Where each service looks for its pipeline.
 PIPELINES = {"github": ".github/workflows/kafka.yml", "gitlab": ".gitlab-ci.yml"}
@@ -49,3 +50,20 @@ def describe_pipeline_problems(folder: Path) -> Iterator[str]:
             f"CI services look for a pipeline only in the repository's root, {root}: give "
             f"{folder.name} a repository of its own"
         )
+
+
+def find_renewal_pipeline_problems() -> list[str] | None:
+    """Return what is wrong with the folder's pipeline; None if it has none that renews."""
+
+    def has_renewal(name: str) -> bool:
+        return Path(name).is_file() and b"renew" in read_file(Path(name))
+
+    if not (has_renewal("ci/run") and any(map(has_renewal, PIPELINES.values()))):
+        return None
+    problems = [*describe_pipeline_problems(Path.cwd())]
+    if not folder_template.names_a_package(Path.cwd()):
+        problems.append(
+            "requirements.txt names no package, so the pipeline cannot install strongbox: add its "
+            "wheel or git+URL@COMMIT (see `strongbox help upgrade-strongbox`)"
+        )
+    return problems

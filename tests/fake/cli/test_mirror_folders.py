@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 from tests.fake.conftest import ended, forked_run
 from tests.support.pki.ca_directory import WORDS
 
@@ -14,7 +14,7 @@ def strongbox(ready, tmp_path):
     """Run a command in one of two new folders, whose settings use the same relative paths."""
     for name, topic in (("payments", "orders"), ("standby", "refunds")):
         folder = tmp_path / name
-        new.write(folder, "premises")
+        folder_template.write(folder, "premises")
         (folder / "passphrase").touch(0o600)
         (folder / "passphrase").write_text(f"{WORDS} {name}")
         (folder / "site_names.py").write_text(f"DOMAIN = '{name}.test'\n")

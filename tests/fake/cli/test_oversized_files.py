@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.custody import age_identity
-from strongbox.workflows import new
-from strongbox.workflows.new import declaration
+from strongbox.workflows.new import declaration, folder_template
 from tests.fake.conftest import ended
 from tests.support.roles.audit.events import FILE
 
@@ -20,7 +19,7 @@ LISTENERS = {"COMPANY": {"port": 9095, "issuers": "input", "applications": {"a":
 @pytest.fixture
 def folder(tmp_path):
     files = declaration.render_host_files("payments", declaration.make_example_hosts(1))
-    new.write(folder := tmp_path / "payments", "premises", files)
+    folder_template.write(folder := tmp_path / "payments", "premises", files)
     declare(folder, custody_recipients=[age_identity.create_age_identity(tmp_path / "id.age")])
     return folder
 

@@ -4,7 +4,7 @@ import tarfile
 
 import pytest
 
-from strongbox.workflows import new as project
+from strongbox.workflows.new import folder_template
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.support.hosts.call_replies import answer
 from tests.support.recorded.inventory import controllers
@@ -370,7 +370,7 @@ def test_scram_user_with_the_principal_of_a_certificate_client_is_refused(
 
 @pytest.mark.parametrize("zookeeper", [False, True])
 def test_new_on_premises_project_lacks_only_custody_recipients(ready, tmp_path, zookeeper):
-    project.write(tmp_path / "payments", "premises")
+    folder_template.write(tmp_path / "payments", "premises")
     for folder, old, new in (
         ("inventories", "controller_id=1000 + number", "zookeeper_id=number"),
         ("inventories", "\ncontrollers = ", "\nzookeepers = "),

@@ -5,8 +5,7 @@ import os
 
 import pytest
 
-from strongbox.workflows import new
-from strongbox.workflows.new import declaration
+from strongbox.workflows.new import declaration, folder_template
 from tests.fake.conftest import forked_run
 
 INVENTORY = "inventories/shop.py"
@@ -18,7 +17,7 @@ SMALL, LARGE = "kafka_heap = '2g'", "kafka_heap = '6g'"
 def run(tmp_path, ready):
     folder = tmp_path / "shop"
     files = declaration.render_host_files("shop", declaration.make_example_hosts(3))
-    new.write(folder, "premises", files)
+    folder_template.write(folder, "premises", files)
 
     def run(additions, **variables):
         for name, text in [("all", f"custody_recipients = ['{RECIPIENT}']"), *additions.items()]:

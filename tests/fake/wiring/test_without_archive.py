@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 from tests.fake.conftest import ended
 from tests.support.hosts.call_replies import answer
 from tests.support.recorded.revocations import REVOKE, kafka_has
@@ -96,7 +96,7 @@ def test_deploy_that_may_install_is_refused_without_the_archive(fresh, pyinfra, 
 
 def test_a_new_folder_commits_digests_but_no_archives(tmp_path):
     folder = tmp_path / "payments"
-    new.write(folder, "premises")
+    folder_template.write(folder, "premises")
     (folder / "dist").mkdir()
     for name in (NAME, f"{NAME}.sha512"):
         (folder / "dist" / name).touch()

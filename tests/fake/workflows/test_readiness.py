@@ -27,8 +27,7 @@ from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.token import Purpose, Token
-from strongbox.workflows import new as project
-from strongbox.workflows.new import declaration
+from strongbox.workflows.new import declaration, folder_template
 from strongbox.workflows.readiness.missing_items import (
     list_all_questions,
     list_recommended_settings,
@@ -48,7 +47,7 @@ class Folder:
     def __init__(self, root, server, hosts=3):
         self.root, self.server, self.path = root, server, root / "payments"
         files = declaration.render_host_files("payments", declaration.make_example_hosts(hosts))
-        project.write(self.path, "premises", files)
+        folder_template.write(self.path, "premises", files)
         self.recipient = age_identity.create_age_identity(root / "first.age")
         self.add("payments", custody_recipients=[self.recipient])
 

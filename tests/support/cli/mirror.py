@@ -4,6 +4,7 @@ import pytest
 
 from lab.load import read_properties
 from strongbox.cli import common
+from strongbox.workflows.mirror import cluster_folder
 
 
 @pytest.fixture
@@ -22,7 +23,8 @@ def mirrored(site, monkeypatch):
             site.write(**shared | {"common_cluster": name} | declared[name])
             return site.cluster("cluster.py")
 
-        monkeypatch.setattr(common, "read_cluster", read)
+        for module in (common, cluster_folder):
+            monkeypatch.setattr(module, "read_cluster", read)
         site.run("ca", "init", "-i", "standby.py")
         result = site.run("mirror", "-i", "payments.py", "--to", "standby.py", *options)
         assert result.exit_code == 0, result.output

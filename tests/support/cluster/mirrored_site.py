@@ -10,8 +10,8 @@ from pathlib import Path
 from lab import network
 from lab.dist.__main__ import Release
 from lab.state import PROJECT
-from strongbox.cli.mirror import MIRROR_ACLS
-from strongbox.workflows import new
+from strongbox.workflows.mirror.mirrormaker_config import MIRROR_ACLS
+from strongbox.workflows.new import folder_template
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 
 ALONE = {
@@ -102,7 +102,7 @@ class Site:
 
     def create_folder(self, home: Path) -> None:
         """What `strongbox new` writes, with the lab's settings."""
-        new.write(home, "premises")
+        folder_template.write(home, "premises")
         self.home, self.inventory = home, home / f"inventories/{home.name}.py"
         settings = _GROUP_DATA.format(lab=str(PROJECT / "group_data/lab.py"))
         (home / f"group_data/{home.name}.py").write_text(settings)

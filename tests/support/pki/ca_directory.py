@@ -11,7 +11,6 @@ from pathlib import Path
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 
-from strongbox.cli.ca_chain_commands import _store_chains
 from strongbox.migrations import ca_manifests
 from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
 from strongbox.pki import ca_lifecycle, cluster_cas, private_keys, trust_anchor
@@ -19,6 +18,7 @@ from strongbox.pki.ca_directory import CaDirectory
 from strongbox.pki.ca_passphrase import Passphrase
 from strongbox.pki.cluster_cas import CaKeyring, RotationStage
 from strongbox.pki.settings import TlsSettings
+from strongbox.workflows.ca.import_chains import _store_chains
 from tests.support.pki.tls import CLUSTER, FastAge, make_authority, pem
 
 WORDS = "correct horse battery staple"

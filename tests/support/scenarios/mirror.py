@@ -14,7 +14,7 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.state import GATEWAY
 from strongbox.pki import certificate_profiles, cluster_cas, keystores
 from strongbox.pki.ca_passphrase import Passphrase
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.execution.speed import JAVA
 from tests.support.local.software import jars
@@ -61,7 +61,7 @@ def _inventory(cluster):
 def create_standby(cluster):
     """Write the cluster's folder and CAs, and its broker's stores."""
     folder, passphrase = _folder(cluster), canary()
-    new.write(folder, "premises")
+    folder_template.write(folder, "premises")
     (folder / "passphrase").touch(0o600)
     (folder / "passphrase").write_text(passphrase)
     settings = {

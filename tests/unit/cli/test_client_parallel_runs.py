@@ -4,8 +4,8 @@ from contextlib import ExitStack
 
 import click
 
-from strongbox.cli.client import _wait_for_other_issuers
 from strongbox.operator_io.atomic_write import lock_folder
+from strongbox.workflows.clients.issue_bundle import _wait_for_other_issuers
 from tests.support.cli.client import site as site
 from tests.support.roles.messages.bundles import INVENTORY
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.cli.mirror import MIRROR_ACLS, _has_mirror_acls
+from strongbox.workflows.mirror.mirrormaker_config import MIRROR_ACLS, _has_mirror_acls
 from tests.support.cli.client import as_released
 from tests.support.cli.client import site as site
 from tests.support.cli.mirror import mirrored as mirrored

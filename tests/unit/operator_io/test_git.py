@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 from strongbox.inventory.secret_files import list_secret_paths
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.git import refuse_tracked_secrets
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 
-TEMPLATE = Path(new.__file__).parent
+TEMPLATE = Path(folder_template.__file__).parent
 KEY = ec.generate_private_key(ec.SECP256R1())
 FORMATS = (PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL, PrivateFormat.OpenSSH)
 CLEAR = [KEY.private_bytes(Encoding.PEM, it, serialization.NoEncryption()) for it in FORMATS]

@@ -17,7 +17,7 @@ UNLIMITED = """
     roles/metrics/monitoring_config roles/redaction/redactor_sources roles/volumes/boot/files
     roles/volumes/boot/open_at_boot roles/volumes/boot/unlock_key_server roles/volumes/locked_notice
     roles/volumes/scripts/__init__ services/broker_defaults services/kafka_config_validation
-    services/start_trial version workflows/new/__init__ workflows/new/pipelines
+    services/start_trial version workflows/new/folder_template workflows/new/pipelines
 """.split()  # noqa: SIM905
 
 

@@ -1,10 +1,11 @@
 import pytest
 
-from strongbox.cli.client import _find_client_to_renew, _remove_from_issued_list
-from strongbox.cli.command_group import CliError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import issued_client_certs
 from strongbox.pki.certificate_profiles import CaName, client
 from strongbox.pki.issued_client_certs import ClientIdentity, IssuedRecordError
+from strongbox.workflows.clients.forget_client import _remove_from_issued_list
+from strongbox.workflows.clients.issue_bundle import _find_client_to_renew
 from tests.support.pki.tls import CLUSTER, NOW, YEAR, make_cluster
 
 AUTHORITIES, KEYRING = make_cluster()
@@ -68,7 +69,9 @@ def test_forget_removes_only_the_named_client(tmp_path):
 def test_renewing_an_unlisted_client_is_refused(tmp_path):
     give(tmp_path, "admin", operator=True)
     _find_client_to_renew(tmp_path, "admin", operator=True)
-    with pytest.raises(CliError, match=r"did you mean admin@operators.* `strongbox clients issue`"):
+    with pytest.raises(
+        OperatorError, match=r"did you mean admin@operators.* `strongbox clients issue`"
+    ):
         _find_client_to_renew(tmp_path, "admin", operator=False)
 
 

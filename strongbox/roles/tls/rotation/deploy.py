@@ -4,6 +4,9 @@
 While the run is planned, its changes are forecast without changing a host. Each step then decides
 again from the hosts' current state. CA generations are created and advanced on the operator's
 machine.
+
+`tls/renewal_due.py` says when a certificate is due, `tls/keystore_diff.py` finds that and every
+other reason to replace it, and `tls/plan.py` decides.
 """
 
 from __future__ import annotations

@@ -44,9 +44,9 @@ def _read_bundle(name):
 
 def issue(first, end):
     """Issue bundles in one process, as a command for each would mostly start Python."""
-    from strongbox.cli.client import write_bundle
     from strongbox.cli.common import load_cluster_for_cli
     from strongbox.pki.cluster_cas import CaKeyring
+    from strongbox.workflows.clients.issue_bundle import write_bundle
 
     os.chdir(sys.argv[2])
     cluster = load_cluster_for_cli("inventories/lab.py")

@@ -119,8 +119,8 @@ def test_check_fails_for_an_unreachable_host_or_one_without_events(monkeypatch, 
     hosts = {"one": verify_export_chains(map(parse_event, LINES), {}), "two": other}
     # The module itself would patch the standard library under the tests' own processes.
     asked = SimpleNamespace(check_host_chains=lambda inventory, checkpoints: hosts)
-    monkeypatch.setitem(sys.modules, "strongbox.workflows.audit_search", asked)
-    monkeypatch.setattr("strongbox.workflows.audit_search", asked, raising=False)
+    monkeypatch.setitem(sys.modules, "strongbox.workflows.audit.host_queries", asked)
+    monkeypatch.setattr("strongbox.workflows.audit.host_queries", asked, raising=False)
     (tmp_path / "inventory.py").touch()
     done = CliRunner().invoke(audit, ["check", "-i", str(tmp_path / "inventory.py")])
     assert done.exit_code == 1 and "hash chain intact" in done.output

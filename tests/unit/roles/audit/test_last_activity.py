@@ -44,8 +44,8 @@ def run(tmp_path, monkeypatch):
                 name: search(name, events, wanted) for name, events in hosts.items()
             }
         )
-        monkeypatch.setitem(sys.modules, "strongbox.workflows.audit_search", query)
-        monkeypatch.setattr("strongbox.workflows.audit_search", query, raising=False)
+        monkeypatch.setitem(sys.modules, "strongbox.workflows.audit.host_queries", query)
+        monkeypatch.setattr("strongbox.workflows.audit.host_queries", query, raising=False)
         (tmp_path / "inventory.py").touch()
         options = ["--last-activity", *words, "-i", str(tmp_path / "inventory.py")]
         return CliRunner().invoke(audit, options)

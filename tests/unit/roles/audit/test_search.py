@@ -45,8 +45,8 @@ def run(tmp_path, monkeypatch, files):
                 "a": verify_folder_hash_chains(folders, checkpoints)
             },
         )
-        monkeypatch.setitem(sys.modules, "strongbox.workflows.audit_search", asked)
-        monkeypatch.setattr("strongbox.workflows.audit_search", asked, raising=False)
+        monkeypatch.setitem(sys.modules, "strongbox.workflows.audit.host_queries", asked)
+        monkeypatch.setattr("strongbox.workflows.audit.host_queries", asked, raising=False)
         (tmp_path / "inventory.py").touch()
         done = CliRunner().invoke(audit, [*words, "-i", str(tmp_path / "inventory.py")])
         return done.exit_code, done.output

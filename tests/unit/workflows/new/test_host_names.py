@@ -6,8 +6,8 @@ from dataclasses import dataclass
 import pytest
 
 from strongbox.cli.command_group import CliError
-from strongbox.cli.new_dialog import Dialog
 from strongbox.operator_io.errors import OperatorError
+from strongbox.workflows.new.dialog import Dialog
 from strongbox.workflows.new.host_survey import HostSurvey, parse_survey
 
 LONG = "kafka#.europe-west4-a.c.example-payments-production-123456.internal"

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from strongbox.cli.command_group import CliError
-from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.roles.volumes.settings import Volume
 from strongbox.services.host.resources import Resources
 from strongbox.workflows.new.declaration import NewHost
+from strongbox.workflows.new.dialog import Dialog, format_proposal
 from strongbox.workflows.new.host_survey import parse_survey
 from strongbox.workflows.new.ssh_target import SshTarget
 

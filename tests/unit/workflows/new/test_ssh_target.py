@@ -2,8 +2,8 @@
 
 import pytest
 
-from strongbox.cli.new_dialog import parse_by_host
 from strongbox.operator_io.errors import OperatorError
+from strongbox.workflows.new.dialog import parse_by_host
 from strongbox.workflows.new.ssh_target import SshTarget
 
 

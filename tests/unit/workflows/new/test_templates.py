@@ -9,9 +9,9 @@ from strongbox.inventory.evidence_settings import EvidenceSettings
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.volumes.settings import VolumesSettings
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 
-TEMPLATES = Path(new.__file__).parent
+TEMPLATES = Path(folder_template.__file__).parent
 CLONE = Path(__file__).parents[4]
 
 
@@ -29,9 +29,9 @@ def test_template_is_an_identical_copy_of_the_example_and_not_a_link(name):
     assert (TEMPLATES / name).read_text() == (CLONE / name).read_text(), "change both files"
 
 
-@pytest.mark.parametrize("place", new.EXAMPLES)
+@pytest.mark.parametrize("place", folder_template.EXAMPLES)
 def test_new_folder_sets_nothing_that_is_stricter_than_a_default(tmp_path, place):
-    new.write(tmp_path / "payments", place)
+    folder_template.write(tmp_path / "payments", place)
     shared = tmp_path / "payments/group_data"
     assert _read_settings(shared / "all.py") == {}
     assert _read_settings(shared / "payments.py").keys() == {"common_cluster", "kafka_archive"}

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from packaging.requirements import Requirement
 
 from strongbox.cli.new import new
-from strongbox.workflows import new as project
+from strongbox.workflows.new import folder_template
 
 PROJECT = Path(__file__).parents[4]
 
@@ -41,7 +41,7 @@ def test_the_lock_of_another_version_is_kept_and_reported(tmp_path):
 
 def test_requirements_txt_that_names_no_package_is_reported(tmp_path, monkeypatch):
     installed = SimpleNamespace(read_text=lambda _: '{"url": "file:///clone", "dir_info": {}}')
-    monkeypatch.setattr(project, "distribution", lambda _: installed)
+    monkeypatch.setattr(folder_template, "distribution", lambda _: installed)
     words, note = [str(tmp_path / "payments")], "requirements.txt names no package"
     assert note in CliRunner().invoke(new, words).stderr
     assert note in CliRunner().invoke(new, [*words, "--ci", "github"]).stderr

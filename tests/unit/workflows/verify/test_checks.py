@@ -168,7 +168,7 @@ def test_unreadable_host_state_makes_its_checks_unknown(part):
 
 
 def test_data_folders_must_be_private_and_key_folders_closed_to_others():
-    data = ManagedDirectory("/srv/x/kafka/data", "kafka", "kafka")
+    data = ManagedDirectory("/srv/x/kafka/data", "kafka", "kafka", "700")
     trees = make_host_state_query(declared(managed=[FOLDER, data])).trees
     own = TreeRule(["kafka"], ["kafka"], 0o077)
     assert trees["/srv/x/kafka/data"] == own

@@ -10,16 +10,17 @@ from contextlib import chdir, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.cli.command_group import CliError
-from strongbox.cli.common import load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     CommandForm,
     format_inventory_option,
     format_run_command,
+    rewrite_commands,
     use_command_form,
 )
+from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
 
 @dataclass(frozen=True)
@@ -72,7 +73,7 @@ class ClusterFolder:
             except OperatorError as error:
                 prefix = f"in {self.other}: " if self.other else ""
                 lines = (f"{prefix}{line}" for line in str(error).splitlines())
-                raise CliError("\n".join(lines)) from None
+                raise OperatorError(rewrite_commands("\n".join(lines))) from None
 
     def load(self) -> Cluster:
         """Return the declared cluster. Modules that it imports from the folder are forgotten
@@ -82,7 +83,9 @@ class ClusterFolder:
             folder, before = Path.cwd(), {name.partition(".")[0] for name in sys.modules}
             sys.path.insert(0, str(folder))
             try:
-                return load_cluster_for_cli(self.inventory)
+                cluster = read_cluster(self.inventory)
+                remove_passphrase_from_env(cluster)
+                return cluster
             finally:
                 sys.path.remove(str(folder))
                 for name in [*sys.modules]:

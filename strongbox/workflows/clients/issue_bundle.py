@@ -1,25 +1,23 @@
-"""Issues, renews and forgets client bundles, for ``strongbox clients``."""
+"""Issues or renews one client's bundle, and delivers it if that is declared."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-import click
-
-from strongbox.cli.command_group import CliError, echo_advice
-from strongbox.cli.messages import list_signing_key_setup_steps
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.printing import print_advice, print_line
 from strongbox.operator_io.shell_syntax import _find_unexpanded_home
 from strongbox.pki import issued_client_certs
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.client_csr import load_client_public_key
-from strongbox.pki.client_keys import ClientKeys, hash_public_key
+from strongbox.pki.client_keys import hash_public_key
 from strongbox.pki.cluster_cas import CaKeyring
 from strongbox.pki.issued_client_certs import (
     ClientIdentity,
@@ -30,7 +28,6 @@ from strongbox.pki.keystores import certificate_fingerprint
 from strongbox.pki.private_keys import PublicKey
 from strongbox.pki.settings import ClientDelivery
 from strongbox.pki.trust_anchor import locate_anchor
-from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
 from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer, ScramLogin
@@ -47,47 +44,9 @@ from strongbox.wiring.shared_role_inputs import (
     external_auth_apps_by_listener,
     principal_clash_problem,
 )
+from strongbox.workflows.messages.signing_key_steps import list_signing_key_setup_steps
 
-operator_option = click.option(
-    "--operator", is_flag=True, help="NAME is a person or tool that administers the cluster."
-)
-listener_option = click.option(
-    "--listener", default="", help="The bundle is for this one of kafka_listeners, not CLIENT."
-)
-_DEFAULT_OUT = "clients"
-_BUNDLE_OPTIONS = (
-    operator_option,
-    listener_option,
-    click.option(
-        "--out",
-        show_default=_DEFAULT_OUT,
-        type=click.Path(path_type=Path),
-        help="Directory in which the folder NAME is created.",
-    ),
-    click.option(
-        "--location",
-        default="",
-        help="Path of the bundle on the client's machine, for the paths in its files.",
-    ),
-    click.option(
-        "--mechanism",
-        type=click.Choice([*MECHANISMS]),
-        help="SCRAM mechanism, for a user who has a password for both.",
-    ),
-    click.option(
-        "--days",
-        default=None,
-        type=click.IntRange(1, 825),
-        help="Validity of the certificate. Default: tls_leaf_days.",
-    ),
-    click.option(
-        "--csr",
-        metavar="FILE",
-        type=click.Path(path_type=Path),
-        help="Certify the public key in this CSR; the bundle gets no private key.",
-    ),
-)
-# Names that were more likely meant as a subcommand.
+DEFAULT_OUT = "clients"
 _CSR_STEPS = (
     "confirm the public key's SHA-256 with its owner, before you hand over the bundle",
     f"have the owner combine the private key with {CERTIFICATE}, also after each renewal: see "
@@ -111,31 +70,9 @@ class _PreviousBundle:
     is_location_unknown: bool = False
 
 
-def bundle_options(function: Callable[..., None]) -> Callable[..., None]:
-    """Declare the options that `write_bundle` takes."""
-    for option in reversed(_BUNDLE_OPTIONS):
-        function = option(function)
-    return function
-
-
-def refuse_operator_with_listener(operator: bool, listener: str) -> None:
-    if operator and listener:
-        raise click.UsageError(
-            "operators connect to INTERNAL: leave --listener out when you give --operator"
-        )
-
-
 def list_record_folders(cluster: Cluster) -> list[Path]:
     """Return the folders that change when a bundle is issued, renewed or forgotten."""
     return [cluster.ca_folder, locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)]
-
-
-def forget_client(cluster: Cluster, name: str, operator: bool, listener: str) -> None:
-    external_listeners = external_auth_apps_by_listener(cluster)
-    trust_dir = cluster.any_host.tls.trust_dir
-    _remove_from_issued_list(
-        cluster.ca_folder, name, operator, listener, external_listeners, trust_dir
-    )
 
 
 def write_bundle(
@@ -173,7 +110,7 @@ def write_bundle(
         if renew:
             previous = _load_previous_bundle(cluster, requested, out=out, location=location)
         else:
-            previous = _PreviousBundle(record=None, out=out or Path(_DEFAULT_OUT))
+            previous = _PreviousBundle(record=None, out=out or Path(DEFAULT_OUT))
         recipient = _describe_recipient(cluster, requested, mechanism, kept=previous.mechanism)
         if declared:
             _require_deliverable(bundle_name, recipient, has_csr=bool(csr))
@@ -225,7 +162,7 @@ def write_bundle(
         is_brief=is_brief,
     )
     for line in notes:
-        echo_advice(f"  {line}")
+        print_advice(f"  {line}")
     return _CSR_STEPS if csr else ()
 
 
@@ -235,7 +172,7 @@ def _load_previous_bundle(
     """Return what a renewal keeps. `out` and `location` are the command's options."""
     record = _find_client_to_renew(cluster.ca_folder, client.name, client.operator, client.listener)
     saved_options = record.options
-    out = out or Path(saved_options.out or _DEFAULT_OUT)
+    out = out or Path(saved_options.out or DEFAULT_OUT)
     bundle_folder = out / client.name
     is_location_known = saved_options.out or location or bundle_folder.exists()
     mechanism = saved_options.mechanism or client_bundle.read_bundle_mechanism(bundle_folder)
@@ -246,7 +183,7 @@ def _load_previous_bundle(
 
 def _require_deliverable(bundle_name: str, recipient: BundleClient, *, has_csr: bool) -> None:
     if recipient.outside or has_csr or isinstance(recipient.login, OAuthClientConfig):
-        raise CliError(
+        raise OperatorError(
             f"the owner of {bundle_name} adds a key or client secret to its bundle, which a "
             "delivery would overwrite: remove it from tls_client_delivery"
         )
@@ -270,7 +207,7 @@ def _check_previous_record(
 
 def _require_writer(principal: str, application: ApplicationEncryption) -> None:
     if not application.writes:
-        raise CliError(
+        raise OperatorError(
             f"{principal} is no writer in messages_topics, so it has no signing key: leave out "
             "--new-signing-key"
         )
@@ -291,7 +228,7 @@ def _wait_for_other_issuers(ca_folder: Path) -> Iterator[None]:
         try:
             stack.enter_context(atomic_write.lock_folder(shared, BlockingIOError()))
         except BlockingIOError:
-            click.echo(f"waiting for another command that uses {shared}", err=True)
+            print_line(f"waiting for another command that uses {shared}", err=True)
             stack.enter_context(atomic_write.lock_folder(shared))
         except OSError:
             pass  # issuing says what is wrong with the CA directory
@@ -306,14 +243,14 @@ def _find_declared_delivery(
     if not declared:
         return None
     if is_path_given:
-        raise CliError(
+        raise OperatorError(
             f"tls_client_delivery says where the bundle of {bundle_name} goes: leave out --out "
             "and --location, or remove that entry"
         )
     if problem := delivery.find_delivery_problem(declared):
-        raise CliError(f"{bundle_name} is not issued: {problem}")
+        raise OperatorError(f"{bundle_name} is not issued: {problem}")
     if home := _find_unexpanded_home(declared.command):
-        click.echo(
+        print_line(
             f"warning: {bundle_name}: its command in tls_client_delivery gets {home} unchanged, as "
             f"no shell runs it. Unless it expands that itself, the private key lands in a folder "
             f"named {home}: write the full path, and delete that folder, "
@@ -335,7 +272,7 @@ def _describe_recipient(
     is_mtls_application = not (operator or login or own_key)
     problem = principal_clash_problem(cluster, name) if is_mtls_application else ""
     if problem:
-        raise CliError(problem)
+        raise OperatorError(problem)
     principal = issued_client_certs.format_client_principal(name, operator)
     compression = choose_bundle_compression(cluster, principal)
     return BundleClient(name, operator, listener, login, own_key, compression)
@@ -343,7 +280,7 @@ def _describe_recipient(
 
 def _load_csr_key(recipient: BundleClient, csr: Path) -> PublicKey:
     if not recipient.gets_certificate:
-        raise CliError(
+        raise OperatorError(
             f"the cluster issues no certificates for {recipient.listener}, by kafka_listeners: "
             "leave out --csr"
         )
@@ -377,26 +314,26 @@ def _print_bundle(
     is_location_unknown: bool,
     is_brief: bool,
 ) -> None:
-    click.echo(f"{'delivered' if is_delivered else bundle.folder}: {bundle.principal}")
+    print_line(f"{'delivered' if is_delivered else bundle.folder}: {bundle.principal}")
     if bundle.place != str(bundle.folder):
-        click.echo(f"  for use in {bundle.place}")
+        print_line(f"  for use in {bundle.place}")
         if bundle.in_doubt:
-            click.echo(f"  {client_bundle.guessed_install_path_warning(bundle.folder)}")
+            print_line(f"  {client_bundle.guessed_install_path_warning(bundle.folder)}")
     elif is_location_unknown:
-        click.echo(
+        print_line(
             "  for use in that folder, as the previous bundle's location was not recorded: if it "
             "was elsewhere, renew it again with --location"
         )
     if isinstance(bundle.login, OAuthClientConfig):
-        click.echo(f"  {bundle.login.next_step_hint}")
+        print_line(f"  {bundle.login.next_step_hint}")
     elif recipient.outside:
-        click.echo(f"  put its key and certificate into {client_bundle.OWN}: see the properties")
+        print_line(f"  put its key and certificate into {client_bundle.OWN}: see the properties")
     elif recipient.gets_certificate and not is_brief:
         fingerprint = certificate_fingerprint(bundle.certificate)
         for line in summarize_certificate(bundle.certificate):
             # The key's digest follows, and must not be mistaken for the certificate's.
             if not (recipient.public_key and fingerprint in line):
-                click.echo(f"  {line}")
+                print_line(f"  {line}")
 
 
 def _check_csr_key(
@@ -406,7 +343,7 @@ def _check_csr_key(
     key, keys = hash_public_key(public_key), issuer.keys
     blocked = revocation_list.load(keys.folder, keys.anchor).principals
     if owner := keys.find_revoked_owner(key, blocked, issuer.now):
-        raise CliError(
+        raise OperatorError(
             f"{csr} is for a key of {owner} that was revoked, so it is not certified again: ask "
             "for a CSR for a newly generated key"
         )
@@ -492,7 +429,7 @@ def _resolve_sasl_credentials(
     )
     if declared_listener is None:
         names = ", ".join(settings.listeners) or "no listeners"
-        raise CliError(
+        raise OperatorError(
             f"{listener} is not in kafka_listeners, which declares {names}: give --listener a "
             "declared listener, or leave the option out for the CLIENT listener"
         )
@@ -501,7 +438,7 @@ def _resolve_sasl_credentials(
     if not declared_listener.login:
         return None
     if name not in settings.users:
-        raise CliError(
+        raise OperatorError(
             f"{name} is not in kafka_users, so {listener} would refuse it: declare it there, then "
             "run `strongbox run site`"
         )
@@ -511,7 +448,7 @@ def _resolve_sasl_credentials(
     )
     chosen_mechanism = mechanism or user.mechanisms[0]
     if chosen_mechanism not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
-        raise CliError(
+        raise OperatorError(
             f"the bundle must use one of the SCRAM mechanisms that {name} has in kafka_users: give "
             + " or ".join(f"--mechanism {item}" for item in user.mechanisms)
         )
@@ -525,11 +462,11 @@ def _resolve_sasl_credentials(
 def _uses_external_certificate(cluster: Cluster, name: str, listener: str) -> bool:
     """Return whether `name` authenticates on `listener` with a certificate from an external CA.
 
-    :raises CliError: if the listener declares its applications, and `name` is not among them.
+    :raises OperatorError: if the listener declares its applications, and `name` is not among them.
     """
     applications = external_auth_apps_by_listener(cluster).get(listener)
     if applications is not None and name not in applications:
-        raise CliError(
+        raise OperatorError(
             f"{name} is not among the applications of {listener} in kafka_listeners, so it would "
             "be refused: declare it there, then run `strongbox run site`"
         )
@@ -551,61 +488,6 @@ def _find_client_to_renew(
         )
         return identity
     except IssuedRecordError as error:
-        raise CliError(
+        raise OperatorError(
             f"{error} (for a new or forgotten client, use `strongbox clients issue`)"
         ) from None
-
-
-def _remove_from_issued_list(
-    folder: Path,
-    name: str,
-    operator: bool,
-    listener: str = "",
-    external_listeners: Collection[str] = (),
-    trust_dir: str | None = None,
-) -> None:
-    """Remove a client from the list of issued certificates, and print which credentials stay valid.
-
-    :param listener: remove only the entry for this listener; empty for all listeners.
-    :param external_listeners: the listeners that accept certificates from external CAs.
-    """
-    principal = issued_client_certs.format_client_principal(name, operator)
-    listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
-    removed = issued_client_certs.load_certs_issued_to_principal(folder, principal, listener_filter)
-    try:
-        TrustedRecords.locate(folder, trust_dir).delete(name, operator, listener_filter)
-    except OSError as error:
-        raise CliError(
-            f"{error.filename}: {error.strerror}; the client's record was not removed: make the CA "
-            "directory writable, then run again"
-        ) from None
-    for identity in removed:
-        ClientKeys.locate(folder, trust_dir).allow_generated_key(identity.bundle_name)
-        scope = f" for {identity.listener}" if identity.listener else ""
-        echo_advice(
-            f"{principal} was removed from the list of issued certificates{scope}. "
-            f"{_describe_remaining_access(identity, external_listeners)}"
-        )
-
-
-def _describe_remaining_access(
-    identity: ClientIdentity, external_listeners: Collection[str]
-) -> str:
-    """Return a sentence on how long a client can still authenticate after its removal from the list
-    of issued certificates.
-    """
-    if identity.operator or identity.is_mtls_application:
-        return (
-            "Its certificate stays valid until "
-            f"{identity.certificate.not_valid_after_utc:%Y-%m-%d}: if somebody else may have the "
-            "key, see `strongbox revoke`"
-        )
-    if identity.listener in external_listeners:
-        return (
-            "It can authenticate until it is removed from the applications of "
-            f"{identity.listener} in kafka_listeners, and `strongbox run site` runs"
-        )
-    return (
-        "Its password works until the user is removed from kafka_users, and `strongbox run site` "
-        "runs"
-    )

@@ -13,23 +13,22 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import click
-
-from strongbox.cli.ca_commands import create_missing_cas
-from strongbox.cli.command_group import CliError
-from strongbox.cli.common import load_cluster_for_cli
-from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.custody import age_identity
+from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import atomic_write, git, prompts
+from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.pki import ca_passphrase
+from strongbox.runtime.process_secrets import remove_passphrase_from_env
 from strongbox.services.release_lines import ZOOKEEPER_LINE
 from strongbox.system.archive_spec import parse_sha512
 from strongbox.wiring.shared_role_inputs import archive_problems
-from strongbox.workflows import new as project
-from strongbox.workflows.new import declaration, kafka_archive, ssh_aliases
+from strongbox.workflows.ca.create_cas import create_missing_cas
+from strongbox.workflows.new import declaration, folder_template, kafka_archive, ssh_aliases
+from strongbox.workflows.new.dialog import Dialog, format_proposal
 from strongbox.workflows.new.kafka_archive import ArchiveSource
 from strongbox.workflows.new.ssh_target import SshTarget
 
@@ -37,7 +36,7 @@ _KEYS = Path("~/.config/strongbox")
 _KNOWN_HOSTS = "known_hosts"
 # What an existing folder must not have, and what it may have in another form.
 _OF_A_CLUSTER = ("config.py", "inventories", "group_data", "deploys", "ca", "ca-trust", "custody")
-_KEPT = ("README.md", ".gitignore", "requirements.txt", project.LOCK, ssh_aliases.FILE)
+_KEPT = ("README.md", ".gitignore", "requirements.txt", folder_template.LOCK, ssh_aliases.FILE)
 
 
 @dataclass(frozen=True)
@@ -63,7 +62,7 @@ def create_cluster(
     passphrase_file: Path | None,
     application: str | None,
 ) -> None:
-    project.validate_cluster_name(folder.name)
+    folder_template.validate_cluster_name(folder.name)
     _reject_existing_cluster(folder)
     key_files = _choose_key_files(folder, identity=identity, passphrase_file=passphrase_file)
     dialog.validate_options()
@@ -79,14 +78,14 @@ def create_cluster(
             targets = [replace(target, known_hosts=staging / _KNOWN_HOSTS) for target in targets]
             settings["ssh_known_hosts_file"] = _KNOWN_HOSTS
         hosts = _survey_and_confirm_hosts(folder.name, targets, controllers, dialog)
-        click.echo(f"getting {source.places[0]}")
+        print_line(f"getting {source.places[0]}")
         source.fetch_into(staging / "dist")
 
         key_settings, key_notes = _provide_keys(key_files, undo)
         if not any(host.disks for host in hosts):  # verification would find no key for that date
             key_settings.pop(DATES_SETTING, None)
         files = declaration.render_files(folder.name, hosts, settings | key_settings)
-        project.write(staging, "premises", files)
+        folder_template.write(staging, "premises", files)
         has_ssh_entries = _write_ssh_entries(staging, targets)
         with (staging / "group_data/all.py").open("a") as shared:
             shared.write(declaration.render_sizing(hosts))
@@ -95,7 +94,7 @@ def create_cluster(
         _validate_and_create_cas(staging, f"inventories/{folder.name}.py")
 
     if has_ssh_entries:
-        click.echo(
+        print_line(
             "note: the inventory relies on your SSH configuration: colleagues and CI runners need "
             f"the entries of {ssh_aliases.FILE} in their ~/.ssh/config"
         )
@@ -108,7 +107,7 @@ def create_cluster(
 
 def _reject_existing_cluster(folder: Path) -> None:
     if found := [name for name in _OF_A_CLUSTER if os.path.lexists(folder / name)]:
-        raise CliError(
+        raise OperatorError(
             f"{folder} already has {', '.join(found)}: choose another name, or add the hosts to "
             "its inventory (see `strongbox help scaling`)"
         )
@@ -124,7 +123,7 @@ def _choose_key_files(
         default = _KEYS / f"{folder.name}.passphrase"
         passphrase_file = _locate_key_file(passphrase_file or default, folder)
     if identity == passphrase_file:
-        raise CliError("--identity and --passphrase-file name the same file: use two")
+        raise OperatorError("--identity and --passphrase-file name the same file: use two")
     return _KeyFiles(identity=identity, passphrase=passphrase_file)
 
 
@@ -132,7 +131,7 @@ def _choose_archive(dialog: Dialog, *, archive: str | None, sha512: str | None) 
     version = kafka_archive._ZOOKEEPER_VERSION if dialog.uses_zookeeper else kafka_archive.VERSION
     line = ZOOKEEPER_LINE
     if dialog.uses_zookeeper and (problem := line.describe_end_of_life(today_utc())):
-        click.echo(
+        print_line(
             f"warning: ZooKeeper needs Kafka {line.name}, which {problem}: without --zookeeper, "
             f"you get Kafka {kafka_archive.VERSION} with KRaft",
             err=True,
@@ -153,9 +152,9 @@ def _survey_and_confirm_hosts(
     named = dialog.name_hosts(surveys, controllers)
     with_disks = [dialog.choose_disks(host, surveys[host.target].disks) for host in named]
     dialog.confirm_weaker_settings(with_disks)
-    click.echo(format_proposal(with_disks))
+    print_line(format_proposal(with_disks))
     if dialog.can_ask and not prompts.confirm(f"Create {name} with these hosts?", default=True):
-        raise CliError("nothing was created")
+        raise OperatorError("nothing was created")
     return with_disks
 
 
@@ -187,9 +186,10 @@ def _write_ssh_entries(staging: Path, targets: Sequence[SshTarget]) -> bool:
 
 def _validate_and_create_cas(staging: Path, inventory: str) -> None:
     with chdir(staging):
-        cluster = load_cluster_for_cli(inventory)
+        cluster = read_cluster(inventory)
+        remove_passphrase_from_env(cluster)
         if problems := archive_problems(cluster):
-            raise CliError("\n".join(problems))
+            raise OperatorError("\n".join(problems))
         create_missing_cas(cluster)
 
 
@@ -203,7 +203,7 @@ def _take_passphrase_from_environment() -> bool:
 def _locate_key_file(path: Path, folder: Path) -> Path:
     path = Path(os.path.abspath(path.expanduser()))  # noqa: PTH100  # a link keeps its name
     if path.resolve().is_relative_to(folder):
-        raise CliError(
+        raise OperatorError(
             f"{path} would be committed with the folder: choose a file outside it, with "
             "--identity and --passphrase-file"
         )
@@ -286,9 +286,9 @@ def _accept_existing(new: Path, existing: Path) -> None:
             if parse_sha512(read_file(existing).decode(), "", new.stem) in read_file(new).decode():
                 return
     if new.name not in _KEPT:
-        raise CliError(f"{existing} exists with other content: move it away, then run again")
+        raise OperatorError(f"{existing} exists with other content: move it away, then run again")
     if new.name != git.IGNORE_FILE:  # which gets the rules that it lacks
-        click.echo(f"{existing.name} exists, and is kept as it is")
+        print_line(f"{existing.name} exists, and is kept as it is")
 
 
 def _print_next_steps(
@@ -299,7 +299,7 @@ def _print_next_steps(
     if application:
         steps += ["strongbox run access", f"strongbox clients issue {application}"]
     steps.append("strongbox readiness  # what production still needs")
-    click.echo(f"{folder.name} ({layout}) and its CAs are created; no host was changed. Back up:")
-    click.echo(
+    print_line(f"{folder.name} ({layout}) and its CAs are created; no host was changed. Back up:")
+    print_line(
         "\n".join([*(f"  {line}" for line in notes), "next:", *(f"  {step}" for step in steps)])
     )

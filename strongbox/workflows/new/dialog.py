@@ -9,12 +9,11 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-import click
-
-from strongbox.cli.command_group import CliError
-from strongbox.engine.settings import _suggest_ip_address, validate_principal_name
+from strongbox.engine.settings import _suggest_ip_address
 from strongbox.operator_io import prompts
-from strongbox.operator_io.text import count_with_noun
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.printing import print_line
+from strongbox.operator_io.text import count_with_noun, format_error_lines
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services.sizing import estimate_needed_memory_mib
 from strongbox.workflows.new import host_names
@@ -49,13 +48,13 @@ def parse_targets(hosts: Sequence[str]) -> list[SshTarget]:
     targets: dict[str, SshTarget] = {}
     for target in map(SshTarget.parse, hosts):
         if (first := targets.setdefault(target.name, target)).port != target.port:
-            raise CliError(
+            raise OperatorError(
                 f"{target.name} is named with several ports: give each machine an alias in "
                 f"~/.ssh/config, such as the lines `Host kafka1`, `HostName {first.name}` and "
                 f"`Port {first.port or 22}` (`vagrant ssh-config` prints them), and name those"
             )
         if first is not target:
-            raise CliError("a host is named twice: name each once")
+            raise OperatorError("a host is named twice: name each once")
     return [*targets.values()]
 
 
@@ -66,7 +65,7 @@ def find_target(targets: Sequence[SshTarget], name: str, option: str) -> SshTarg
     ]
     if len(found) != 1:
         names = ", ".join(item.name for item in targets)
-        raise CliError(f"{option}: {name!r} is not one of the hosts: use one of {names}")
+        raise OperatorError(f"{option}: {name!r} is not one of the hosts: use one of {names}")
     return found[0]
 
 
@@ -78,9 +77,9 @@ def parse_by_host(
     for item in values:
         name, _, value = item.partition("=")
         if not value:
-            raise CliError(f"{option}: {item!r} is incomplete: write HOST=VALUE")
+            raise OperatorError(f"{option}: {item!r} is incomplete: write HOST=VALUE")
         if (host := find_target(targets, name, option).name) in parsed:
-            raise CliError(f"{option}: {name} is named twice: give it one value")
+            raise OperatorError(f"{option}: {name} is named twice: give it one value")
         parsed[host] = value
     return parsed
 
@@ -103,13 +102,13 @@ class Dialog:
         """Refuse unusable names and addresses before any host is contacted."""
         for host, name in self.dns_names.items():
             if (problem := explain_invalid_name(name)) and not self.can_ask:
-                raise CliError(f"{problem}: give another with --dns-name {host}=NAME")
+                raise OperatorError(f"{problem}: give another with --dns-name {host}=NAME")
         parsed = [*map(parse_address, self.addresses.values())]
         for (host, text), address in zip(self.addresses.items(), parsed, strict=True):
             if fix := _suggest_ip_address(text):
-                raise CliError(f"--address: {text!r} is not an IP address: {fix}")
+                raise OperatorError(f"--address: {text!r} is not an IP address: {fix}")
             if not address or parsed.count(address) > 1:
-                raise CliError(
+                raise OperatorError(
                     f"--address: {text!r} is not an IP address of {host} alone: give the one at "
                     "which the other hosts reach it"
                 )
@@ -136,11 +135,13 @@ class Dialog:
                 answer = prompts.ask(question, answer)
         chosen = {find_target(targets, name, "--controllers").name for name in split_names(answer)}
         if not chosen:
-            raise CliError(f"a cluster needs a {noun}: name at least one with --controllers")
+            raise OperatorError(f"a cluster needs a {noun}: name at least one with --controllers")
         if self.host_count == 6 and len(chosen) != 3:
-            raise CliError(f"--hosts 6 has 3 {noun}s: name them with --controllers")
+            raise OperatorError(f"--hosts 6 has 3 {noun}s: name them with --controllers")
         if self.uses_zookeeper and len(chosen) % 2 == 0:
-            raise CliError("ZooKeeper needs an odd number of servers: name them with --controllers")
+            raise OperatorError(
+                "ZooKeeper needs an odd number of servers: name them with --controllers"
+            )
         return chosen
 
     def survey(self, target: SshTarget) -> HostSurvey:
@@ -148,7 +149,7 @@ class Dialog:
         expected = self.fingerprints.get(target.name)
         key = target.fetch_key() if expected else None
         if key and key.fingerprint != expected:
-            raise CliError(
+            raise OperatorError(
                 f"{target.name} presents the {key.kind} key {key.fingerprint}, not the one of "
                 f"--fingerprint: compare it with `{key.console_command}` on its console"
             )
@@ -160,15 +161,17 @@ class Dialog:
             shown = f"{target.name} presents the unknown {key.kind} key {key.fingerprint}"
             compare = f"`{key.console_command}` on its console"
             if not self.can_ask:
-                raise CliError(
+                raise OperatorError(
                     f"{shown}: give --known-hosts FILE, or --fingerprint {target.name}=SHA256:… "
                     f"from {compare}"
                 )
-            click.echo(f"{shown}.\nCompare it with {compare}.")
+            print_line(f"{shown}.\nCompare it with {compare}.")
             if not prompts.confirm("Is it the same?"):
-                raise CliError(f"{target.name}: its key was not confirmed, so nothing was created")
+                raise OperatorError(
+                    f"{target.name}: its key was not confirmed, so nothing was created"
+                )
         file = target.trust(key)
-        click.echo(f"{target.name}: key added to {'known_hosts' if target.known_hosts else file}")
+        print_line(f"{target.name}: key added to {'known_hosts' if target.known_hosts else file}")
         return parse_survey(target.name, target.run_script(SURVEY_SCRIPT))
 
     def name_hosts(
@@ -225,7 +228,7 @@ class Dialog:
                 reason = explain_invalid_name(names[0]) or network.explain_unresolved(
                     host, names[0]
                 )
-                click.echo(
+                print_line(
                     f"note: {reason or f'{names[0]} leads elsewhere'}, so {host} is declared as "
                     f"{name}, which clients must resolve too; --dns-name {host}=NAME sets another"
                 )
@@ -238,7 +241,7 @@ class Dialog:
                 name = prompts.ask(f"{problem}. Its name for clients and other hosts")
             chosen[host] = name
         if refusals:
-            raise CliError("\n".join(refusals))
+            raise OperatorError("\n".join(refusals))
         if not looked_up.issuperset(chosen.values()):
             network = self._look_up(surveys, chosen.values())
         return chosen, network
@@ -276,40 +279,33 @@ class Dialog:
         if not self.can_ask:
             if "volumes_unencrypted" in self.weaker:
                 return host
-            raise CliError(
+            raise OperatorError(
                 f"{listing if disks else f'{host.name} has no disks'}\nname those to format with "
                 f"--disks {host.target.name}=DISK,…; for a test without encryption, give --weaker "
                 "volumes_unencrypted"
             )
-        click.echo(listing if disks else f"{host.name} has no unused disk.")
+        print_line(listing if disks else f"{host.name} has no unused disk.")
         more = ", further ones hold the partitions" if host.is_broker else ""
         while has_unused:
             answer = prompts.ask(f"Disks to format (the first is main{more}), or {_NO_DISK}")
             try:
                 return replace(host, disks=_find_disks(host, disks, answer))
-            except CliError as error:
-                error.show()
+            except OperatorError as error:
+                print_line(format_error_lines(str(error)), err=True)
         return host
 
     def confirm_weaker_settings(self, hosts: Sequence[NewHost]) -> None:
         needed = list_weaker_settings(hosts)
         missing = {key: reason for key, reason in needed.items() if key not in self.weaker}
         if missing and not self.can_ask:
-            raise CliError(
+            raise OperatorError(
                 "\n".join(
                     f"{reason}: for a test, give --weaker {key}" for key, reason in missing.items()
                 )
             )
         for key, reason in missing.items():
             if not prompts.confirm(f"Only for tests: {reason}. Set {key}?"):
-                raise CliError(f"{key} was declined, so nothing was created")
-
-
-def validate_application(_: click.Context, __: click.Parameter, name: str | None) -> str | None:
-    try:
-        return name if name is None else validate_principal_name(name)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from None
+                raise OperatorError(f"{key} was declined, so nothing was created")
 
 
 def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
@@ -318,10 +314,10 @@ def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
     for host in hosts:
         key, name = host.target.name, host.hostname
         if problem := network.explain_unresolved(key, name):
-            click.echo(f"warning: {problem} (--dns-name {key}=NAME sets another)", err=True)
+            print_line(f"warning: {problem} (--dns-name {key}=NAME sets another)", err=True)
             entries.append(f"  {host.address or 'ADDRESS'} {name}")
         elif host.address and (foreign := network.list_foreign_addresses(key, name)):
-            click.echo(
+            print_line(
                 f"warning: {name} resolves to {', '.join(foreign)}, but {key} is declared with "
                 f"{host.address}: unless both lead to it, correct the DNS record or /etc/hosts, or "
                 f"give --dns-name {key}=NAME",
@@ -330,7 +326,7 @@ def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
         if unused := [
             address for address in network.addresses[key] if address not in host.addresses
         ]:
-            click.echo(
+            print_line(
                 f"note: {key} is declared with {host.address}, not {', '.join(unused[:5])}; "
                 "--dns-name and --address choose another network"
             )
@@ -340,7 +336,7 @@ def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
             "DNS records, or put these lines in /etc/hosts on every host and client (see "
             "`strongbox help install`):"
         )
-        click.echo("\n".join([advice, *entries]), err=True)
+        print_line("\n".join([advice, *entries]), err=True)
 
 
 def _format_disk(disk: Disk) -> str:
@@ -358,18 +354,20 @@ def _find_disks(host: NewHost, disks: Sequence[Disk], answer: str) -> list[Disk]
     for name in split_names(answer) or [answer]:
         found = [disk for disk in disks if disk.has_name(name)]
         if len(found) != 1:
-            raise CliError(f"{host.name} has no single disk {name!r}: {fix}")
+            raise OperatorError(f"{host.name} has no single disk {name!r}: {fix}")
         (disk,) = found
         if disk.obstacle:
             advice = f"{fix}, or, on {host.name}, {disk.remedy}" if disk.remedy else fix
-            raise CliError(
+            raise OperatorError(
                 f"{host.name}: {name} {disk.obstacle}: {advice} (see `strongbox help volumes`)"
             )
         if disk in chosen:
-            raise CliError(f"{host.name}: {name} is named twice: name each disk once")
+            raise OperatorError(f"{host.name}: {name} is named twice: name each disk once")
         chosen.append(disk)
     if not host.is_broker and len(chosen) > 1:
-        raise CliError(f"{host.name} is a {host._quorum.noun}, which uses one disk: name only that")
+        raise OperatorError(
+            f"{host.name} is a {host._quorum.noun}, which uses one disk: name only that"
+        )
     return chosen
 
 

@@ -1,0 +1,1 @@
+"""Searches the audit log and verifies its hash chains, for ``strongbox audit``."""

@@ -1,0 +1,1 @@
+"""Creates the cluster's CAs, chains them to a company's root, and updates their trust anchor."""

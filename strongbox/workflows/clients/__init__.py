@@ -1,0 +1,1 @@
+"""Issues, renews and forgets client bundles, for ``strongbox clients``."""
