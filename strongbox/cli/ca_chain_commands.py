@@ -13,14 +13,7 @@ from cryptography import x509
 
 from strongbox.cli.command_group import CliError
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
-from strongbox.workflows.ca.import_chains import (
-    import_chains,
-    read_certificates,
-)
-from strongbox.workflows.ca.request_chains import (
-    REQUESTS_FOLDER,
-    write_ca_requests,
-)
+from strongbox.workflows.ca.server_certificates import REQUESTS_FOLDER
 
 
 @click.command(name="request")
@@ -51,6 +44,8 @@ def ca_request(inventory: str, names: Sequence[str], out: Path, permit: Sequence
     Example:
       strongbox ca request --permit 10.8.0.0/16
     """
+    from strongbox.workflows.ca.request_chains import write_ca_requests
+
     permitted = [*map(_parse_permitted_name, permit)]
     cluster = load_cluster_for_cli(inventory)
     write_ca_requests(cluster, names, out, permitted)
@@ -86,6 +81,8 @@ def ca_import(inventory: str, files: Sequence[Path], yes: bool) -> None:
     Example:
       strongbox ca import cluster-g1.p7b clients-g1.p7b
     """
+    from strongbox.workflows.ca.import_chains import import_chains, read_certificates
+
     with warnings.catch_warnings():
         # cryptography warns of what clients accept, such as a root with the serial number 0.
         warnings.filterwarnings("ignore", "Parsed a (negative )?serial|Attribute's length")

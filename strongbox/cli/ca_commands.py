@@ -31,7 +31,6 @@ from strongbox.pki.settings import TlsSettings
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls import trusted_issuers
 from strongbox.roles.tls.keystore_diff import summarize_chain
-from strongbox.workflows.ca.create_cas import create_missing_cas
 from strongbox.workflows.ca.listener_issuers import list_issuers_files
 
 
@@ -81,6 +80,8 @@ def ca_init(inventory: str, replace_lost: bool = False) -> None:
     Example:
       strongbox ca init
     """
+    from strongbox.workflows.ca.create_cas import create_missing_cas
+
     cluster = load_cluster_for_cli(inventory)
     anchor = trust_anchor.locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)
     before = _read_ca_entries(anchor)

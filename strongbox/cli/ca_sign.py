@@ -5,9 +5,6 @@ from __future__ import annotations
 import click
 
 from strongbox.cli.common import inventory_option, load_cluster_for_cli
-from strongbox.workflows.ca.sign_trust_anchor import (
-    sign_ca_directory,
-)
 
 
 @click.command(name="sign")
@@ -32,4 +29,6 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
     Example:
       strongbox ca sign
     """
+    from strongbox.workflows.ca.sign_trust_anchor import sign_ca_directory
+
     sign_ca_directory(load_cluster_for_cli(inventory), yes=yes, anchor_lost=anchor_lost)

@@ -31,9 +31,8 @@ from strongbox.pki.issued_client_certs import (
 )
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.workflows.clients.forget_client import forget_client
-from strongbox.workflows.clients.issue_bundle import DEFAULT_OUT, list_record_folders, write_bundle
-from strongbox.workflows.clients.renew_bundles import load_revocations, renew_all, renew_due
+from strongbox.workflows.clients.folders import DEFAULT_OUT, list_record_folders
+from strongbox.workflows.clients.revoked_bundles import load_revocations
 
 operator_option = click.option(
     "--operator", is_flag=True, help="NAME is a person or tool that administers the cluster."
@@ -139,6 +138,8 @@ def issue(inventory: str, name: str, **options: Any) -> None:
       strongbox clients issue admin --operator
       strongbox clients issue billing --listener PARTNERS
     """
+    from strongbox.workflows.clients.issue_bundle import write_bundle
+
     refuse_operator_with_listener(options["operator"], options["listener"])
     cluster = load_cluster_for_cli(inventory)
     with end_with_next_steps(list_record_folders(cluster)) as steps:
@@ -283,6 +284,9 @@ def renew(
       strongbox clients renew --due
       strongbox clients renew --all
     """
+    from strongbox.workflows.clients.issue_bundle import write_bundle
+    from strongbox.workflows.clients.renew_bundles import renew_all, renew_due
+
     if [name is not None, is_all, is_due].count(True) != 1:
         raise click.UsageError("give either a client's NAME, --due or --all")
     given = [key.replace("_", "-") for key, value in options.items() if value and key != "days"]
@@ -323,6 +327,8 @@ def forget(inventory: str, name: str, operator: bool, listener: str) -> None:
     Example:
       strongbox clients forget billing
     """
+    from strongbox.workflows.clients.forget_client import forget_client
+
     refuse_operator_with_listener(operator, listener)
     cluster = load_cluster_for_cli(inventory)
     with end_with_next_steps(list_record_folders(cluster)):

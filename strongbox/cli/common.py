@@ -9,10 +9,9 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
-from rich.table import Table
 
 from strongbox.cli.command_group import (
     EXIT_UNKNOWN,
@@ -33,6 +32,9 @@ from strongbox.operator_io.suggested_commands import (
 from strongbox.operator_io.text import abbreviate, escape_unprintable
 from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
+
+if TYPE_CHECKING:
+    from rich.table import Table
 
 # The command groups that need only keys and CAs, and so also serve users of single roles.
 _FOR_SINGLE_ROLES = ("ca", "custody")
@@ -125,6 +127,8 @@ def build_table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
     Control characters in cells are escaped, because clients choose some of the names shown. A
     newline continues a cell within its column.
     """
+    from rich.table import Table  # slow, and many commands print no table
+
     result = Table(*heads, box=None, pad_edge=False)
     for row in rows:
         result.add_row(*("\n".join(map(escape_unprintable, cell.split("\n"))) for cell in row))

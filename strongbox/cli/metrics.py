@@ -20,7 +20,7 @@ from strongbox.pki.issued_client_certs import ClientIdentity, RecordedBundleOpti
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.metrics import monitoring_config
-from strongbox.wiring.host_context import metrics_scrape_targets
+from strongbox.wiring.scrape_targets import metrics_scrape_targets
 
 # The name, operator flag and listener under which Prometheus is in the list of issued certificates.
 _PROMETHEUS = ("prometheus", True, issued_client_certs.METRICS)

@@ -46,8 +46,8 @@ from strongbox.roles.access.settings import AccessSettings, PrincipalAcls
 from strongbox.roles.adoption import plan as adoption
 from strongbox.roles.adoption.settings import AdoptSettings
 from strongbox.roles.audit.settings import AuditSettings
-from strongbox.roles.connect.files import PRINCIPAL, worker_acls, worker_group_id
 from strongbox.roles.connect.settings import ConnectSettings
+from strongbox.roles.connect.worker_access import PRINCIPAL, worker_acls, worker_group_id
 from strongbox.roles.connectors import acls, mirrors
 from strongbox.roles.connectors.settings import Connector, ConnectorsSettings
 from strongbox.roles.controller.settings import ControllerSettings
@@ -64,8 +64,7 @@ from strongbox.roles.moves.settings import MoveSettings
 from strongbox.roles.patches.settings import PatchSettings
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.roles.tls.rotation.settings import RotateSettings
-from strongbox.roles.volumes.files import describe_volumes_by_uuid
-from strongbox.roles.volumes.settings import VolumesSettings
+from strongbox.roles.volumes.settings import VolumesSettings, describe_volumes_by_uuid
 from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.services.cve_advisories import ADVISORIES
 from strongbox.services.java_service import ServiceSettings

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.acl_format import ResourcePattern, parse_resource_pattern
 from strongbox.roles.access.settings import PrincipalAcls
-from strongbox.roles.connect.files import PRINCIPAL
+from strongbox.roles.connect.worker_access import PRINCIPAL
 from strongbox.roles.connectors.connector_config import offsets_topic_name
 
 _HARMLESS = ("DESCRIBE", "DESCRIBE_CONFIGS")

@@ -18,12 +18,10 @@ from strongbox.services.java_service import (
     JavaServiceHost,
     StoreFilePaths,
 )
+from strongbox.services.node_names import CONTROLLER
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
 TLS13 = ("TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256")
-CONTROLLER = "CONTROLLER"  # the default name of the controllers' listener
-CONTROLLER_PRINCIPAL = "controller@cluster"
-ADMIN_PRINCIPAL = "admin@operators"
 # A common name as Java prints it (RFC 2253), matched as a whole. No special character is let
 # through, so no name can hold a second RDN or the '@' of a super user.
 _NAME = "[A-Za-z0-9._-]+"

@@ -27,8 +27,8 @@ from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect import rest_access
-from strongbox.roles.connect.files import PRINCIPAL, worker_acls
 from strongbox.roles.connect.host.operator_revocations import are_operators_blocked, revoke_operator
+from strongbox.roles.connect.worker_access import PRINCIPAL, worker_acls
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
 )
@@ -37,7 +37,7 @@ from strongbox.services.broker_confirmation import (
     make_ranking_call,
     query_hosts_of_run,
 )
-from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
+from strongbox.services.node_names import CONTROLLER_PRINCIPAL
 from strongbox.wiring.host_context import HostContext, get_host_context
 
 

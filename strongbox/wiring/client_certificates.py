@@ -10,7 +10,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.pki import issued_client_certs
 from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.pki.trust_anchor import locate_anchor
-from strongbox.roles.connect.files import PRINCIPAL
+from strongbox.roles.connect.worker_access import PRINCIPAL
 from strongbox.roles.tls.certificates_in_use import CertificateInUse, judge_certificates_in_use
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.revocation_plan import RevocationScope, plan_revocations

@@ -13,9 +13,10 @@ from strongbox.pki.keystores import StoreType, build_store_paths
 from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.revocation_list import RevocationListError
-from strongbox.roles.connect.files import KAFKA, PRINCIPAL, REST, USER, ConnectHost, WorkerLayout
+from strongbox.roles.connect.files import KAFKA, REST, USER, ConnectHost, WorkerLayout
 from strongbox.roles.connect.operations import CONNECT
 from strongbox.roles.connect.rest_access import RestAccessList
+from strongbox.roles.connect.worker_access import PRINCIPAL
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import connectors, shared_role_inputs

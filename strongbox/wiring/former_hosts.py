@@ -19,7 +19,6 @@ from strongbox.pki.certified_hosts import ZOOKEEPER
 from strongbox.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
-from strongbox.wiring.host_context import get_host_context
 
 
 @dataclass(frozen=True)
@@ -80,6 +79,8 @@ def map_listed_subjects(certificates: HostCertificates) -> dict[str, str]:
 
 def _map_declared_subjects(cluster: Cluster) -> dict[str, set[str]]:
     """A host that stays deletes its keys for ZooKeeper itself, so they count as declared."""
+    from strongbox.wiring.host_context import get_host_context  # slow, as it loads every role
+
     declared: dict[str, set[str]] = {}
     for name, node in cluster.nodes.items():
         subjects = map_listed_subjects(get_host_context(cluster, name).certificates)

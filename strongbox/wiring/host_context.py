@@ -168,18 +168,6 @@ def listener_addresses(cluster: Cluster, listener: str) -> list[str]:
     ]
 
 
-def metrics_scrape_targets(cluster: Cluster) -> dict[str, str]:
-    """Return the service name of each host that exports metrics, by the exporter's ``host:port``.
-
-    Controllers are omitted while the cluster has ZooKeeper, as they may not run yet.
-    """
-    return {
-        f"{node.common.hostname}:{node.metrics.port}": node.unit
-        for node in cluster.nodes.values()
-        if node.metrics.port and not (node.controller and cluster.has_zookeeper)
-    }
-
-
 def volumes_by_host(cluster: Cluster) -> dict[str, VolumesHost]:
     """Return the volumes role's input for every host, by host name."""
     return _get_cluster_context(cluster).volumes

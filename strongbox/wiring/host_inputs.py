@@ -12,7 +12,6 @@ from typing import Any, Generic, Self, TypeVar
 from pyinfra import logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compliance.stored_reports import load_key_first_seen_dates
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.tls_port_spec import Listener
@@ -414,6 +413,8 @@ class ClusterInputs(Generic[H]):
     def volumes(self) -> dict[str, VolumesHost]:
         periods = self.cluster.any_host.evidence.cryptoperiods
         if periods.dates:
+            from strongbox.compliance.stored_reports import load_key_first_seen_dates  # slow
+
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
             signing, invalid = self.cluster.any_host.evidence.signing, dict[str, str]()
             periods = periods.drop_dates_after_first_report(

@@ -22,7 +22,7 @@ from strongbox.pki.trust_anchor import TrustError
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
-from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
+from strongbox.services.node_names import CONTROLLER_PRINCIPAL
 
 #: The list of earlier releases, in the CA directory. It counts too, as it only denies.
 FILE = "revoked.txt"

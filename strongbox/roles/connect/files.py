@@ -9,6 +9,7 @@ from pathlib import Path
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.connect.rest_access import LIST, RestAccessList
 from strongbox.roles.connect.settings import ConnectSettings
+from strongbox.roles.connect.worker_access import worker_group_id
 from strongbox.services.broker_controller_common import PROVIDER, TLS13
 from strongbox.services.java_service import (
     JavaServiceHost,
@@ -21,8 +22,6 @@ from strongbox.services.java_service import (
 from strongbox.system.archive_spec import SOFTWARE
 
 USER = ConnectSettings.unit
-#: The Kafka principal that all workers share.
-PRINCIPAL = "connect"
 REST, KAFKA = "rest", "kafka"  # the names of the worker's keystores
 #: Holds the plugins, each in a directory named after its content.
 PLUGINS = f"{SOFTWARE}/plugins"
@@ -35,23 +34,6 @@ class WorkerLayout(ServiceFolders):
     """The directories of the Connect service."""
 
     service = USER
-
-
-def worker_group_id(cluster: str) -> str:
-    """Return the Connect workers' group.id, chosen not to collide with the group of a connector
-    that has the cluster's name.
-    """
-    return f"workers-{cluster}"
-
-
-def worker_acls(cluster: str) -> list[str]:
-    """Return the ACLs that the workers need, in the syntax of `access_acls`."""
-    name = worker_group_id(cluster)
-    return [
-        f"Read group {name}",
-        f"Read, Write, Create, DescribeConfigs topic {name}-*",
-        f"Write, Describe transactional-id connect-cluster-{name}",
-    ]
 
 
 @dataclass(frozen=True)

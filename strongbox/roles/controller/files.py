@@ -10,7 +10,6 @@ from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.services.broker_controller_common import (
-    CONTROLLER_PRINCIPAL,
     PROVIDER,
     TLS13,
     QuorumAccess,
@@ -24,6 +23,7 @@ from strongbox.services.java_service import (
     load_role_templates,
     store_type,
 )
+from strongbox.services.node_names import CONTROLLER_PRINCIPAL
 
 USER = ControllerSettings.unit
 # The name of the host's only store; its files are `<tls>/controller.pem` and so on.

@@ -11,9 +11,9 @@ from typing_extensions import override
 
 from strongbox.engine.settings import Port, find_differing_settings, find_duplicate_values
 from strongbox.services import jvm_option_validation
-from strongbox.services.broker_controller_common import CONTROLLER
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
 from strongbox.services.java_service import KafkaNodeSettings
+from strongbox.services.node_names import CONTROLLER
 
 _LEAST_HEAP_MIB = 128
 _ARCHIVE = ("archive", "archive_sha512", "apache_classes", "reviewed_classes")

@@ -9,7 +9,7 @@ from pydantic import AfterValidator, Field, PrivateAttr, model_validator
 
 from strongbox.engine.file_plan import TakeoverPhase
 from strongbox.engine.settings import Port, Settings
-from strongbox.services.broker_controller_common import CONTROLLER
+from strongbox.services.node_names import CONTROLLER
 
 _SERVER = r"(\d+@)?(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}"
 

@@ -134,18 +134,6 @@ class VolumesHost:
         return KeyContext(self.cluster, self.hostname, volume, "volume")
 
 
-def describe_volumes_by_uuid(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[str, str]:
-    """Return a description of each volume of the cluster, by LUKS UUID.
-
-    :param hosts: each host's settings, by the host name that identifies its volumes.
-    """
-    return {
-        luks_uuid(cluster, hostname, name): f"volume {name!r} of {hostname}"
-        for hostname, settings in hosts.items()
-        for name in settings.layout
-    }
-
-
 def render_mount_check_files(host: VolumesHost) -> list[ManagedDirectory | ManagedFile]:
     """Return the script that keeps a service from starting without its encrypted volumes, its list
     of volumes, and the directories for both.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections.abc import Mapping
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
@@ -18,7 +19,7 @@ from strongbox.engine.settings import (
     Settings,
     validate_absolute_path,
 )
-from strongbox.roles.volumes.names import MAIN
+from strongbox.roles.volumes.names import MAIN, luks_uuid
 
 _NAME = re.compile(r"[a-z][a-z0-9]{0,15}")
 _IMDS = re.compile(
@@ -334,3 +335,15 @@ class VolumesSettings(RoleSettings):
         them.
         """
         return sorted(name for name in self.layout if name != MAIN)
+
+
+def describe_volumes_by_uuid(cluster: str, hosts: Mapping[str, VolumesSettings]) -> dict[str, str]:
+    """Return a description of each volume of the cluster, by LUKS UUID.
+
+    :param hosts: each host's settings, by the host name that identifies its volumes.
+    """
+    return {
+        luks_uuid(cluster, hostname, name): f"volume {name!r} of {hostname}"
+        for hostname, settings in hosts.items()
+        for name in settings.layout
+    }

@@ -9,7 +9,7 @@ from typing import Any
 
 from strongbox.protocol.kafka_api import BY_DEFAULT, UNREGISTER_MIN_LEVEL, ConfigEntry
 from strongbox.roles.kafka.harmful_properties import describe_harmful_properties
-from strongbox.services.broker_controller_common import CONTROLLER
+from strongbox.services.node_names import CONTROLLER
 from strongbox.services.release_lines import DEFAULT_LINE, ZOOKEEPER_LINE
 from strongbox.workflows.adopt.broker_properties import (
     CLASSES,

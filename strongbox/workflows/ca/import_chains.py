@@ -29,10 +29,8 @@ from strongbox.pki.settings import TlsSettings
 from strongbox.roles.tls import ca_chain
 from strongbox.roles.tls.keystore_diff import is_issued_by, summarize_chain
 from strongbox.roles.tls.store_specs import StoreSpec
-from strongbox.workflows.ca.request_chains import (
-    REQUESTS_FOLDER,
-)
 from strongbox.workflows.ca.server_certificates import (
+    REQUESTS_FOLDER,
     list_server_stores,
     list_specs,
     list_unretired,

@@ -31,8 +31,6 @@ from strongbox.workflows.ca.server_certificates import (
     load_directory,
 )
 
-REQUESTS_FOLDER = "ca-requests"
-
 
 def _describe_request(
     ca: CertificateAuthority, constraints: x509.NameConstraints, settings: TlsSettings

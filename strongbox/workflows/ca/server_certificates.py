@@ -48,3 +48,6 @@ def list_specs(
     """Return the servers' certificates that would come with the CA's chain."""
     is_used = cluster.any_host.tls.uses_ca_chain(ca.name)
     return [store.spec for store in stores if is_used and store.spec.authority is ca.name]
+
+
+REQUESTS_FOLDER = "ca-requests"

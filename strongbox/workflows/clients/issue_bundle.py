@@ -27,7 +27,6 @@ from strongbox.pki.issued_client_certs import (
 from strongbox.pki.keystores import certificate_fingerprint
 from strongbox.pki.private_keys import PublicKey
 from strongbox.pki.settings import ClientDelivery
-from strongbox.pki.trust_anchor import locate_anchor
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
 from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer, ScramLogin
@@ -44,9 +43,9 @@ from strongbox.wiring.shared_role_inputs import (
     external_auth_apps_by_listener,
     principal_clash_problem,
 )
+from strongbox.workflows.clients.folders import DEFAULT_OUT
 from strongbox.workflows.messages.signing_key_steps import list_signing_key_setup_steps
 
-DEFAULT_OUT = "clients"
 _CSR_STEPS = (
     "confirm the public key's SHA-256 with its owner, before you hand over the bundle",
     f"have the owner combine the private key with {CERTIFICATE}, also after each renewal: see "
@@ -68,11 +67,6 @@ class _PreviousBundle:
     out: Path
     mechanism: str = ""
     is_location_unknown: bool = False
-
-
-def list_record_folders(cluster: Cluster) -> list[Path]:
-    """Return the folders that change when a bundle is issued, renewed or forgotten."""
-    return [cluster.ca_folder, locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)]
 
 
 def write_bundle(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -20,11 +20,6 @@ from strongbox.pki.issued_client_certs import (
     ClientIdentity,
     load_issued_cert_records,
 )
-from strongbox.pki.revoked_certificates import (
-    is_certificate_revoked,
-    list_known_revocations,
-)
-from strongbox.roles.access import revocation_list
 from strongbox.roles.clients.client_bundle import (
     ClientCertIssuer,
     resolve_bundle_install_path,
@@ -36,23 +31,10 @@ from strongbox.roles.clients.delivery import (
     remove_abandoned_staging_folders,
 )
 from strongbox.roles.tls.crypto_assets import find_record_problem
-from strongbox.wiring.former_hosts import locate_cluster_anchor
 from strongbox.workflows.clients.issue_bundle import write_bundle
+from strongbox.workflows.clients.revoked_bundles import list_revoked, load_revocations
 
 _MAX_CERTIFICATES_SHOWN = 10
-
-
-def _list_revoked(cluster: Cluster) -> frozenset[str]:
-    return revocation_list.load(cluster.ca_folder, locate_cluster_anchor(cluster)).principals
-
-
-def load_revocations(cluster: Cluster) -> Callable[[ClientIdentity], bool]:
-    """Return a test of whether a client's principal or its certificate is revoked."""
-    principals = _list_revoked(cluster)
-    entries = list_known_revocations(cluster.ca_folder, locate_cluster_anchor(cluster))
-    return lambda record: (
-        record.principal in principals or is_certificate_revoked(record.certificate, entries)
-    )
 
 
 def _find_refusal(item: ClientIdentity, issuer: ClientCertIssuer) -> str:
@@ -133,7 +115,7 @@ def renew_due(
     cluster: Cluster, inventory: str, options: dict[str, Any], failures: list[str]
 ) -> None:
     remove_abandoned_staging_folders()
-    settings, revoked = cluster.any_host.tls, _list_revoked(cluster)
+    settings, revoked = cluster.any_host.tls, list_revoked(cluster)
     issuer = replace(
         ClientCertIssuer.from_settings(settings, cluster.name), keyring=options["keyring"]
     )

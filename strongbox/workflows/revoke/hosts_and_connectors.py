@@ -21,7 +21,7 @@ from strongbox.pki import revoked_hosts
 from strongbox.pki.certified_hosts import load_certified_host
 from strongbox.pki.revoked_certificates import identify_certificate
 from strongbox.pki.trust_anchor import TrustError
-from strongbox.roles.connect.files import PRINCIPAL
+from strongbox.roles.connect.worker_access import PRINCIPAL
 from strongbox.runtime.cli_host_queries import (
     open_inventory_connections,
 )

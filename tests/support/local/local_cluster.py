@@ -47,7 +47,8 @@ from strongbox.roles.moves import plan as move_plan
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.roles.redaction.settings import RedactionSettings
-from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
+from strongbox.services.broker_controller_common import QuorumAccess
+from strongbox.services.node_names import CONTROLLER
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.local.access import NAME, stored

@@ -28,8 +28,9 @@ from strongbox.roles.kafka.layout import (
     broker_directories,
 )
 from strongbox.roles.kafka.shell_commands import build_scram_target, derive_scram_credentials
-from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
+from strongbox.services.broker_controller_common import QuorumAccess
 from strongbox.services.java_service import AuditOptions, keystores_digest_command
+from strongbox.services.node_names import CONTROLLER
 from strongbox.services.systemd_commands import wait_for_keystore_reload_command
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import HANGS_S
