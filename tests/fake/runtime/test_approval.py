@@ -121,8 +121,8 @@ def test_ctrl_c_at_the_prompt_says_that_nothing_was_changed(on_terminal):
 
 @pytest.mark.parametrize(("answer", "ending"), [("n", "False\n"), (signal.SIGINT, "was changed\n")])
 def test_question_of_a_command_ignores_early_input(answer, ending):
-    code = "from strongbox.cli import main, common\n"
-    code += "main.command('ask')(lambda: print(common.ask_to_confirm('Accept?'))); main()"
+    code = "from strongbox.cli import main\nfrom strongbox.operator_io import prompts\n"
+    code += "main.command('ask')(lambda: print(prompts.ask_to_confirm('Accept?'))); main()"
     shown = converse([sys.executable, "-c", code, "ask"], [("Accept", answer)], "y\n")[1]
     assert shown.endswith(ending)
 

@@ -14,6 +14,7 @@ from strongbox.pki import issued_client_certs, keystores
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from strongbox.wiring import broker_inputs
 from strongbox.wiring.shared_role_inputs import authentication_problems
+from strongbox.workflows.mirror import cluster_folder
 from strongbox.workflows.verify import verification_inputs
 from tests.support.cli.client import LISTENERS, as_released
 from tests.support.cli.client import site as site
@@ -407,10 +408,12 @@ def test_mirror_command_configures_two_distinct_clusters_and_does_not_overwrite(
                    if name == "payments" or same else {})  # fmt: skip
         return site.cluster("cluster.py")
 
+    monkeypatch.setattr(cluster_folder, "read_cluster", site.cluster)
     twice = site.run("mirror", *INVENTORY, "--to", "cluster.py")
     assert "both inventories have common_cluster = 'payments'" in twice.output
     both, same = ("-i", "payments.py", "--to", "standby.py"), True
-    monkeypatch.setattr(common, "read_cluster", read)
+    for module in (common, cluster_folder):
+        monkeypatch.setattr(module, "read_cluster", read)
     assert site.run("ca", "init", "-i", "standby.py").exit_code == 0
     assert "both clusters have orders.v1" in site.run("mirror", *both).output
     same = False

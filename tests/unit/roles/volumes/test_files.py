@@ -15,7 +15,7 @@ from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.volume_setup import replace_managed_block
 from strongbox.roles.volumes.names import luks_uuid
-from strongbox.roles.volumes.settings import Volume, VolumesSettings
+from strongbox.roles.volumes.settings import Volume, VolumesSettings, describe_volumes_by_uuid
 from tests.support.hosts.call_replies import call_locally
 
 EBS = "vol-0123456789abcdef0"
@@ -103,7 +103,7 @@ def test_packages_are_needed_only_for_encrypted_volumes() -> None:
 
 
 def test_volume_descriptions_are_keyed_by_luks_uuid() -> None:
-    known = files.describe_volumes_by_uuid("payments", {"kafka1.example": host().settings})
+    known = describe_volumes_by_uuid("payments", {"kafka1.example": host().settings})
     assert known == {UUID: "volume 'main' of kafka1.example"}
 
 

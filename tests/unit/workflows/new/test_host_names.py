@@ -5,7 +5,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from strongbox.cli.command_group import CliError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.workflows.new.dialog import Dialog
 from strongbox.workflows.new.host_survey import HostSurvey, parse_survey
@@ -111,7 +110,7 @@ def test_given_address_of_another_host_is_refused(declare):
 
 
 def test_long_names_without_an_alternative_are_refused_together(declare):
-    with pytest.raises(CliError, match=r"64 characters.*--dns-name vm1=NAME\n.*vm2=NAME"):
+    with pytest.raises(OperatorError, match=r"64 characters.*--dns-name vm1=NAME\n.*vm2=NAME"):
         declare(TWO, f"10.0.0.# {LONG}", LONG)
 
 

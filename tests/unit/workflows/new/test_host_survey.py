@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from strongbox.cli.command_group import CliError
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.settings import Volume
 from strongbox.services.host.resources import Resources
 from strongbox.workflows.new.declaration import NewHost
@@ -97,7 +97,7 @@ def test_multipath_device_keeps_the_link_that_its_paths_share():
     ],
 )
 def test_unusable_disk_is_refused_with_its_remedy(state, links, advice, is_named):
-    with pytest.raises(CliError, match=advice):
+    with pytest.raises(OperatorError, match=advice):
         choose([device("sdb", **state)], links, is_named=is_named)
 
 
@@ -118,7 +118,7 @@ def test_unusable_disk_is_refused_with_its_remedy(state, links, advice, is_named
     ],
 )
 def test_no_wipe_command_is_printed_for_a_disk_that_is_needed_or_useless(state, link):
-    with pytest.raises(CliError, match=r"attach an empty disk(?!.*wipefs)"):
+    with pytest.raises(OperatorError, match=r"attach an empty disk(?!.*wipefs)"):
         choose([device("sdb", **state)], [link])
 
 
@@ -162,7 +162,9 @@ def test_multipath_device_is_declared_by_its_wwid_and_not_its_alias(name, best, 
 
 
 def test_one_path_of_a_multipath_device_is_refused_with_the_device_to_choose():
-    with pytest.raises(CliError, match=r"is one path of a multipath device: .*choose /dev/dm-0"):
+    with pytest.raises(
+        OperatorError, match=r"is one path of a multipath device: .*choose /dev/dm-0"
+    ):
         choose(_two_paths(), [PATH])
 
 
