@@ -20,7 +20,6 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.progress import stop_progress
 from strongbox.operator_io.suggested_commands import (
-    format_inventory_option,
     rewrite_commands,
 )
 from strongbox.pki import issued_client_certs
@@ -28,7 +27,7 @@ from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.issued_client_certs import RecordedBundleOptions
 from strongbox.pki.trust_anchor import TrustAnchor
 from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
+from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.messages.kms_vault_policies import build_message_kms_statements
 from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
 from strongbox.roles.messages.vault_setup import render_message_vault_setup
@@ -37,6 +36,7 @@ from strongbox.wiring.message_encryption_config import (
     find_volume_setting_using_key,
     read_bundle_location,
 )
+from strongbox.workflows.messages.signing_key_steps import list_signing_key_setup_steps
 
 # This package's own copy of the Python message library. It is not installed at the top level,
 # where it would overwrite the files of kafka-strongbox-messages.
@@ -325,30 +325,3 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
     environment = os.environ | {"PYTHONPATH": python_path}
     stop_progress()  # the module shows its own
     sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True, env=environment).returncode)
-
-
-def list_signing_key_setup_steps(
-    application: ApplicationEncryption, inventory: str, before: Sequence[str]
-) -> list[str]:
-    """Return the operator's remaining tasks before consumers accept the signed messages that an
-    application sends or reads.
-
-    :param before: the application's public signing keys before this command, to detect a new key.
-    """
-
-    def replace_step(name: str) -> str:
-        command = f"strongbox messages settings{format_inventory_option(inventory)} {name}"
-        return f"replace {MESSAGES} of {name} with the output of `{command}`"
-
-    name = application.name
-    lines = [
-        f"{writer} has no signing key yet, so {name} would refuse its messages: create the "
-        f"bundle of {writer}, then {replace_step(name)}"
-        for writer in application.writers_without_signing_keys()
-    ]
-    if application.list_public_signing_keys() != before:
-        lines += [
-            f"the signing key is new: before {name} uses it, {replace_step(reader)}"
-            for reader in application.readers_with_bundles()
-        ]
-    return lines

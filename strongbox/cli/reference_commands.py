@@ -13,7 +13,6 @@ from strongbox.cli.command_group import CliError
 from strongbox.cli.common import build_table, json_option, print_json
 from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.operator_io.text import count_with_noun
-from strongbox.workflows.verify import verification_inputs
 
 _search_words_argument = click.argument("words", nargs=-1, metavar="[WORD]...")
 
@@ -157,10 +156,9 @@ def checks(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
     Example:
       strongbox checks swap
     """
-    rows = [
-        (check.id, check.claim, ", ".join(check.serves))
-        for check in verification_inputs.list_all_checks()
-    ]
+    from strongbox.workflows.verify.verification_inputs import list_all_checks
+
+    rows = [(check.id, check.claim, ", ".join(check.serves)) for check in list_all_checks()]
     _print_matching_rows(
         markdown,
         as_json,

@@ -10,9 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from strongbox.cli.setting_rows import SettingRow, list_role_settings
 from strongbox.inventory.cluster import ROLES
-from strongbox.roles.volumes.plan import CONFIRMABLE
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
-from strongbox.workflows.verify.verification_inputs import list_all_checks
 
 _HEAD = """\
 # Settings
@@ -98,6 +96,8 @@ def render_settings_page() -> str:
 
 
 def render_checks_table() -> str:
+    from strongbox.workflows.verify.verification_inputs import list_all_checks
+
     rows = [
         f"| `{item.id}` | {item.claim} | {', '.join(item.serves)} |\n" for item in list_all_checks()
     ]
@@ -158,6 +158,8 @@ def list_disk_refusal_reasons() -> list[tuple[VolumeRefusalReason, str, str]]:
 
 
 def render_disk_refusals_page() -> str:
+    from strongbox.roles.volumes.plan import CONFIRMABLE
+
     confirmable, others = [], []
     for reason, problem, remedy in list_disk_refusal_reasons():
         if reason in CONFIRMABLE:

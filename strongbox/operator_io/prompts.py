@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 
 import click
 
+from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.interrupts import _report_interrupt_as
 from strongbox.operator_io.progress import pause_progress
 
@@ -38,3 +39,20 @@ def ask(prompt: str, default: str | None = None, show_default: bool = True) -> s
     """Ask for a text, as `click.prompt` does."""
     with prompting():
         return str(click.prompt(prompt, default, show_default=show_default))
+
+
+def ask_to_confirm(question: str) -> bool:
+    """Ask a question that the command's ``-y`` answers. The answer may come from a pipe.
+
+    :raises OperatorError: if there is no input.
+    """
+    try:
+        return confirm(question)
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        click.echo()
+        raise OperatorError(
+            "there is no terminal to confirm on, so nothing was changed: check the lines above, "
+            "and run this again with -y"
+        ) from None

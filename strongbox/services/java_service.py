@@ -102,7 +102,10 @@ class ServiceFolders:
         return [
             ManagedDirectory(self.base_dir, "root", group, mode),
             *(ManagedDirectory(path, "root", user, "750") for path in (self.root, self.tls)),
-            *(ManagedDirectory(path, user, user) for path in (self.data, self.logs, self.tmp)),
+            *(
+                ManagedDirectory(path, user, user, mode="700")
+                for path in (self.data, self.logs, self.tmp)
+            ),
             *more,
             ManagedDirectory("/etc/strongbox", "root", "root", "755"),
             ManagedDirectory(self.config, "root", user, "750"),

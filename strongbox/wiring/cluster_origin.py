@@ -24,9 +24,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import trust_anchor
 from strongbox.pki.cluster_cas import load_cluster_cas
-from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.version import get_running_version, version_sort_key
-from strongbox.wiring.host_context import get_host_context
 
 #: The release that created the cluster. Deleted once a host shows the work of an earlier release.
 FIRST_RELEASE = "first-release"
@@ -83,6 +81,10 @@ def confirm_origin(cluster: Cluster, skipped: Collection[str]) -> set[str]:
 
 def _has_earlier_history(cluster: Cluster, name: str) -> bool:
     """Return whether an earlier release has changed a host, or it is older than the CAs."""
+    # Slow, and commands that only read the records need neither.
+    from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
+    from strongbox.wiring.host_context import get_host_context
+
     last = get_connection_state(inventory.get_host(name)).last_version  # only over SSH
     # The version of a copy without Git has no sort key.
     is_known = last in {get_running_version(), *_read_record(cluster, FIRST_RELEASE)}

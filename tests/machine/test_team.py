@@ -22,7 +22,7 @@ from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.token import Purpose
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 from tests.fake.conftest import ended, forked_run
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import answer
@@ -183,7 +183,7 @@ def team(tmp_path, disk, ready, monkeypatch):
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     cas = create_initial_cas(first.folder / "ca", "payments", PASSPHRASE, NOW)
     TrustedRecords.locate(cas.folder, None).mark_complete()  # as `strongbox ca init` does
-    new.write(first.folder, "premises")
+    folder_template.write(first.folder, "premises")
     first.declare(*at_first)
     list(volume.make_executor().run_key_steps_until_done())
     first.push()

@@ -17,13 +17,13 @@ from strongbox.roles.kafka.oidc_settings import MECHANISM
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS
 from strongbox.roles.kafka.settings import ClientListener
 from strongbox.services.broker_controller_common import (
-    CONTROLLER_PRINCIPAL,
     PROVIDER,
     TLS13,
     password_reference,
     principal_mapping_rule,
 )
 from strongbox.services.java_service import ServiceFileRenderer, load_role_templates, store_type
+from strongbox.services.node_names import CONTROLLER_PRINCIPAL
 from strongbox.system.distros import Distro
 
 _SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"

@@ -41,10 +41,10 @@ from strongbox.roles.kafka.rack_settings import report_brokers_without_rack, val
 from strongbox.roles.kafka.scram_user_settings import ScramUser, check_principal_names
 from strongbox.roles.kafka.supported_releases import find_release_by_file_name
 from strongbox.services import jvm_option_validation, kafka_config_validation
-from strongbox.services.broker_controller_common import ADMIN_PRINCIPAL
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
 from strongbox.services.java_service import KafkaNodeSettings
 from strongbox.services.kafka_config_validation import NO_NEW_PROPERTIES, NewProperties
+from strongbox.services.node_names import ADMIN_PRINCIPAL
 from strongbox.system.archive_spec import Archive
 
 PROTOCOLS = ("TLSv1.3", "TLSv1.2")

@@ -14,9 +14,14 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError
 from rich.console import Console
 
-from strongbox.compliance.check_types import InspectionError
+from strongbox.compliance.check_types import CheckOutcome, InspectionError
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.report_signing import ReportSigning
+from strongbox.compliance.stored_reports import (
+    Inheritance,
+    find_previous_report,
+    load_inheritance,
+)
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host.shell_command import run_shell
@@ -39,14 +44,9 @@ from strongbox.workflows.verify.facts import (
     prefetch_inspection,
 )
 from strongbox.workflows.verify.key_age import render_rotation_due_metrics
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, ExpectedHost, HostInspection
+from strongbox.workflows.verify.model import CheckAnswer, ExpectedHost, HostInspection
 from strongbox.workflows.verify.report import VerificationReport, print_report, store_report
 from strongbox.workflows.verify.ssh_assets import add_weak_ssh_algorithms
-from strongbox.workflows.verify.stored_report_reader import (
-    Inheritance,
-    find_previous_report,
-    load_inheritance,
-)
 
 Hosts = Mapping[str, ExpectedHost]
 

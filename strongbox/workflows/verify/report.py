@@ -19,7 +19,7 @@ from rich.text import Text
 
 from strongbox import version
 from strongbox.compliance.acceptance import find_acceptance_problem
-from strongbox.compliance.check_types import AUDIT_RESET_PREFIX, Check
+from strongbox.compliance.check_types import AUDIT_RESET_PREFIX, Check, CheckOutcome
 from strongbox.compliance.controls import (
     RequirementCoverage,
     map_checks_to_requirements,
@@ -27,6 +27,13 @@ from strongbox.compliance.controls import (
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.gap_types import GapKind, Risk, RiskGroup, Severity
 from strongbox.compliance.report_signing import SUMS, ReportSigning, SigningError
+from strongbox.compliance.stored_reports import (
+    CBOM,
+    SBOM,
+    CarriedState,
+    PreviousReport,
+    StoredAnswer,
+)
 from strongbox.engine.host.identity_files import IN_TPM, ON_ROOT_DISK, ON_VOLUME
 from strongbox.engine.templates import CachingEnvironment
 from strongbox.operator_io import atomic_write, git
@@ -42,7 +49,6 @@ from strongbox.workflows.verify.host.host_state import Jar, Unreadable
 from strongbox.workflows.verify.key_age import FirstListed
 from strongbox.workflows.verify.model import (
     CheckAnswer,
-    CheckOutcome,
     ExpectedHost,
     HostInspection,
     parse_setting_name,
@@ -52,13 +58,6 @@ from strongbox.workflows.verify.model import (
 from strongbox.workflows.verify.open_cves import ACCEPTED_PREFIX
 from strongbox.workflows.verify.protection_summary import ProtectionSummary
 from strongbox.workflows.verify.sbom import render_sbom
-from strongbox.workflows.verify.stored_report_reader import (
-    CBOM,
-    SBOM,
-    CarriedState,
-    PreviousReport,
-    StoredAnswer,
-)
 
 _OUTCOME_MARKS = {
     CheckOutcome.HOLDS: ("✓", "green"),

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from strongbox.cli import main
 from strongbox.cli import run as run_deploy
 from strongbox.cli.deploy_catalog import list_packaged_deploys
-from strongbox.workflows import new
+from strongbox.workflows.new import folder_template
 from tests.fake.conftest import PROJECT, ended, forked_run
 
 SHOW = """
@@ -29,7 +29,7 @@ server.shell(name="Change", commands=["true"])
 @pytest.fixture
 def folder(tmp_path, inventory, monkeypatch):
     made = tmp_path / "fake"
-    new.write(made, "premises")
+    folder_template.write(made, "premises")
     (made / "group_data/fake.py").unlink()
     inventory.write(tmp_path).replace(made / "inventories/fake.py")
     monkeypatch.chdir(made)

@@ -11,8 +11,6 @@ from click.testing import CliRunner
 
 import strongbox
 from strongbox.cli import main
-from strongbox.cli.cluster_folder import ClusterFolder
-from strongbox.cli.command_group import CliError
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.operator_io.errors import OperatorError
@@ -23,6 +21,7 @@ from strongbox.operator_io.suggested_commands import (
     rewrite_commands,
     use_command_form,
 )
+from strongbox.workflows.mirror.cluster_folder import ClusterFolder
 from tests.support.source_scans.string_literals import list_string_literals
 
 PACKAGE = Path(strongbox.__file__).parent
@@ -125,9 +124,9 @@ def test_inventory_is_named_unless_the_command_would_choose_it(folder, monkeypat
 
 def test_error_of_a_second_cluster_suggests_its_inventory():
     second = ClusterFolder("other dir/b.py")
-    with use_command_form(RUN), pytest.raises(CliError) as raised, second.entered():
+    with use_command_form(RUN), pytest.raises(OperatorError) as raised, second.entered():
         raise OperatorError("run `strongbox run site`")
-    assert raised.value.message == "run `strongbox run site -i 'other dir/b.py'`"
+    assert str(raised.value) == "run `strongbox run site -i 'other dir/b.py'`"
 
 
 def test_form_ends_with_its_command():
@@ -177,9 +176,12 @@ def test_every_other_suggested_command_takes_the_inventory_where_it_is_put():
 
 
 def test_no_command_prints_a_suggestion_without_rewriting_it():
-    for path in (PACKAGE / "cli").glob("*.py"):
+    for path in (*PACKAGE.glob("cli/*.py"), *PACKAGE.glob("workflows/*/*.py")):
         if not re.search("strongbox run|INVENTORY", source := path.read_text()):
             continue
         for node in ast.walk(ast.parse(source)):
-            if isinstance(node, ast.Call) and ast.unparse(node.func) == "click.echo":
+            if isinstance(node, ast.Call) and ast.unparse(node.func) in (
+                "click.echo",
+                "print_line",
+            ):
                 assert not re.search(r"run [a-z-]+`| INVENTORY", ast.unparse(node)), path.name

@@ -14,10 +14,10 @@ from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 
 from strongbox.custody.protocol import CustodyAway, KeyContext, WrappedKey
 from strongbox.engine.fact_cache import clear_fact_cache
-from strongbox.roles.volumes.files import VolumesHost, describe_volumes_by_uuid
+from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedDisk, ObservedVolumes
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
-from strongbox.roles.volumes.settings import Volume, VolumesSettings
+from strongbox.roles.volumes.settings import Volume, VolumesSettings, describe_volumes_by_uuid
 from tests.support.hosts.call_replies import answer
 
 NAME = "@fake/kafka1"

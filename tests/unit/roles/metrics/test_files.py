@@ -19,7 +19,7 @@ from strongbox.roles.metrics import files, monitoring_config, operations
 from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls import keystore_planning
 from strongbox.wiring import get_host_context
-from strongbox.wiring.host_context import metrics_scrape_targets
+from strongbox.wiring.scrape_targets import metrics_scrape_targets
 from strongbox.wiring.shared_role_inputs import archive_problems
 from tests.support.cli.client import site as site
 from tests.support.pki.company_ca import ROOT, CompanyCa

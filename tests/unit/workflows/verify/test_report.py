@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from strongbox import version
+from strongbox.compliance.check_types import CheckOutcome
+from strongbox.compliance.stored_reports import load_stored_reports
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.workflows.verify.host.host_state import Unreadable
-from strongbox.workflows.verify.model import CheckAnswer, CheckOutcome, HostInspection
+from strongbox.workflows.verify.model import CheckAnswer, HostInspection
 from strongbox.workflows.verify.report import VerificationReport, store_report
-from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.support.verification.checks import declared
 from tests.support.verification.report import (
     FOUND,

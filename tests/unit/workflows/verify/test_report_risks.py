@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.compliance.stored_reports import load_stored_reports
 from strongbox.workflows.verify.evaluate import evaluate_all_checks
 from strongbox.workflows.verify.model import HostInspection
 from strongbox.workflows.verify.report import VerificationReport, store_report
-from strongbox.workflows.verify.stored_report_reader import load_stored_reports
 from tests.support.verification.outcomes import hosts
 from tests.support.verification.report import NOW, shown
 
