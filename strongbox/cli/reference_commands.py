@@ -121,19 +121,9 @@ def _no_match_error(kind: str, words: Sequence[str]) -> CliError:
 
 
 def _print_matching_rows(
-    markdown: bool,
-    as_json: bool,
-    page: Callable[[], str],
-    heads: Sequence[str],
-    rows: Sequence[Sequence[str]],
-    words: Sequence[str],
+    heads: Sequence[str], rows: Sequence[Sequence[str]], words: Sequence[str], as_json: bool
 ) -> None:
-    """Print a table of the `rows` that match the search `words`, or the whole page if `markdown` is
-    set.
-    """
-    if markdown:
-        _print_markdown_page(page, words, as_json)
-        return
+    """Print a table of the `rows` that match the search `words`."""
     matches = [row for row in rows if words == (row[0],)] or manual_search.filter_by_words(
         rows, words, " ".join
     )
@@ -158,22 +148,17 @@ def checks(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
     """
     from strongbox.workflows.verify.verification_inputs import list_all_checks
 
+    if markdown:
+        _print_markdown_page(reference_pages.render_checks_table, words, as_json)
+        return
     rows = [(check.id, check.claim, ", ".join(check.serves)) for check in list_all_checks()]
-    _print_matching_rows(
-        markdown,
-        as_json,
-        reference_pages.render_checks_table,
-        ("check", "claim", "evidence of"),
-        rows,
-        words,
-    )
+    _print_matching_rows(("check", "claim", "evidence of"), rows, words, as_json)
 
 
 @click.command()
-@click.option("--markdown", is_flag=True, help="Print the page docs/refused-disks.md.")
 @json_option
 @_search_words_argument
-def refusals(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
+def refusals(as_json: bool, words: Sequence[str]) -> None:
     """List or search the reasons why a disk is refused.
 
     Shows each message with its fix. With words, shows the messages that contain every WORD,
@@ -187,11 +172,4 @@ def refusals(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
         (problem, remedy or "declare another disk, or confirm that it may be wiped")
         for _, problem, remedy in reference_pages.list_disk_refusal_reasons()
     ]
-    _print_matching_rows(
-        markdown,
-        as_json,
-        reference_pages.render_disk_refusals_page,
-        ("problem", "remedy"),
-        rows,
-        words,
-    )
+    _print_matching_rows(("problem", "remedy"), rows, words, as_json)

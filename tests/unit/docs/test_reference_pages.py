@@ -1,3 +1,4 @@
+import json
 import re
 import subprocess
 from functools import cache
@@ -7,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, reference_pages
-from strongbox.cli.manual import PAGE_ALIASES
+from strongbox.cli.manual import PAGE_ALIASES, SECTION_NAMES
 from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.inventory.cluster import ROLES
 
@@ -21,13 +22,6 @@ def test_settings_page_matches_its_generator():
     )
 
 
-def test_refused_disks_page_matches_its_generator():
-    page = (PROJECT / "docs" / "refused-disks.md").read_text()
-    assert page == reference_pages.render_disk_refusals_page(), (
-        "strongbox refusals --markdown >docs/refused-disks.md"
-    )
-
-
 def test_commands_page_matches_its_generator():
     page = (PROJECT / "docs" / "commands.md").read_text()
     assert page == command_reference.render_commands_page(main), (
@@ -38,11 +32,25 @@ def test_commands_page_matches_its_generator():
 
 
 def test_pages_that_the_code_names_exist():
+    pages = [*PAGE_ALIASES.items(), *((page, text) for (page, _), text in SECTION_NAMES.items())]
     for path in (PROJECT / "strongbox").rglob("*.py"):
         for name in re.findall(r"`strongbox\s+help\s+([a-z][a-z-]*)`", path.read_text()):
-            page = next((it for it, text in PAGE_ALIASES.items() if name in text.split()), name)
+            page = next((it for it, text in pages if name in text.split()), name)
             file = "CHANGELOG.md" if page == "changelog" else f"docs/{page}.md"
             assert (PROJECT / file).exists(), f"{path}: {name}"
+
+
+def test_a_repeated_description_refers_to_its_first_setting():
+    page = reference_pages.render_settings_page()
+    assert page.count("Mount path of the AppRole auth method") == 1
+    assert '`"approle"` | As [`custody_vault_approle`](#custody). |' in page
+
+
+def test_disk_refusals_are_searched_and_shown_with_their_fix():
+    found = CliRunner().invoke(main, ["refusals", "--json", "DEVICE does not exist"])
+    assert json.loads(found.stdout) == [
+        {"problem": "DEVICE does not exist", "remedy": "attach the disk, or correct volumes_layout"}
+    ]
 
 
 def test_every_setting_has_a_description():
@@ -63,7 +71,7 @@ def _anchors(page):
 
 
 def test_files_and_headings_that_the_pages_name_exist():
-    patterns = ("*.md", "docs/*.md", "libraries/*.md", "bench/README.md")
+    patterns = ("*.md", "docs/*.md", "libraries/*.md", "bench/README.md", "lab/README.md")
     for page in (path for pattern in patterns for path in PROJECT.glob(pattern)):
         for target, anchor in re.findall(r"\]\(([^)#]*)#?([^)]*)\)", page.read_text()):
             if not target.startswith("http"):
