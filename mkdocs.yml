@@ -32,92 +32,75 @@ markdown_extensions:
   - toc:
       permalink: true
 
-# The former names of pages. `strongbox help` accepts them too.
 plugins:
   - search
-  - redirects:
-      redirect_maps:
-        access.md: authentication.md
-        migration.md: kraft-migration.md
-        other-site.md: disaster-recovery.md
-        reach-hosts.md: ssh-and-offline-hosts.md
-        refusals.md: refused-disks.md
-        rights.md: topics-acls-quotas.md
-        rotation.md: certificates.md
-        systems.md: support-matrix.md
-        upgrades.md: upgrade-strongbox.md
 
 nav:
-  - Start:
+  - Core:
       - Overview: index.md
       - tutorial.md
       - lab.md
-      - limitations.md
-  - Install:
-      - requirements.md
-      - ssh-and-offline-hosts.md
       - install.md
+      - operations.md
+      - certificates.md
+      - volumes.md
       - aws.md
-      - production.md
-      - roles.md
+      - hardening.md
+      - log-redaction.md
+  - Optional features:
+      - Hosts and operations:
+          - production.md
+          - requirements.md
+          - ssh-and-offline-hosts.md
+          - adopt.md
+          - roles.md
+          - restarts.md
+          - scaling.md
+          - upgrade-kafka.md
+          - upgrade-strongbox.md
+          - kraft-migration.md
+          - team.md
+          - ci.md
+          - metrics.md
+          - backup.md
+      - Applications:
+          - client-setup.md
+          - topics-acls-quotas.md
+          - authentication.md
+          - oidc.md
+          - connect.md
+          - disaster-recovery.md
+          - messages.md
+          - messages-java.md
+          - messages-python.md
+          - schema-registry.md
+      - Keys:
+          - company-root.md
+          - external-ca.md
+          - ca-keys.md
+          - custody.md
+          - boot-unlock.md
+          - volume-keys.md
+      - For auditors:
+          - verify.md
+          - key-inventory.md
+          - encryption.md
+          - audit.md
   - Incidents:
       - outages.md
       - troubleshooting.md
       - revocation.md
-  - Security:
-      - encryption.md
-      - threat-model.md
-      - hardening.md
-      - log-redaction.md
-      - cves.md
-      - kafka-plugins.md
-  - Certificates:
-      - certificates.md
-      - company-root.md
-      - external-ca.md
-      - ca-keys.md
-  - Clients:
-      - authentication.md
-      - oidc.md
-      - topics-acls-quotas.md
-      - client-setup.md
-  - Disks:
-      - volumes.md
-      - custody.md
-      - boot-unlock.md
-      - host-identity.md
-      - volume-keys.md
-  - Operate:
-      - operations.md
-      - backup.md
-      - team.md
-      - ci.md
-      - restarts.md
-      - scaling.md
-      - metrics.md
-      - connect.md
-      - disaster-recovery.md
-  - Upgrade and migrate:
-      - upgrade-kafka.md
-      - upgrade-strongbox.md
-      - adopt.md
-      - kraft-migration.md
-  - Message encryption:
-      - messages.md
-      - messages-python.md
-      - messages-java.md
-      - schema-registry.md
-  - For auditors:
-      - verify.md
-      - key-inventory.md
-      - audit.md
   - Reference:
       - settings.md
       - commands.md
       - checks.md
-      - glossary.md
       - ports.md
-      - support-matrix.md
-      - known-gaps.md
-      - refused-disks.md
       - python-api.md
+      - glossary.md
+      - limitations.md
+      - support-matrix.md
+      - threat-model.md
+      - known-gaps.md
+      - cves.md
+      - host-identity.md
+      - kafka-plugins.md

@@ -15,11 +15,16 @@ from strongbox.cli.command_group import EXIT_UNKNOWN, CliError
 
 _MANUAL = Path(__file__).parents[1] / "docs"
 _CHANGELOG = Path(__file__).parents[1] / "CHANGELOG.md"
+#: The pages that are enough to install and run a cluster, in the order of the site.
+CORE_PAGES = (
+    "index", "tutorial", "lab", "install", "operations", "certificates", "volumes", "aws",
+    "hardening", "log-redaction",
+)  # fmt: skip
 #: Other names of each page. A real page or example of the same name comes first.
 PAGE_ALIASES = {
     "adopt": "existing-cluster takeover",
     "audit": "audit-log siem",
-    "authentication": "access crl crls listeners mtls ocsp principals sasl scram users",
+    "authentication": "listeners mtls principal-mapping principals sasl scram users",
     "aws": "ebs ec2",
     "backup": "backups restore snapshots",
     "ca-keys": "hsm pkcs11",
@@ -31,14 +36,13 @@ PAGE_ALIASES = {
     "connect": "connectors kafka-connect",
     "custody": "key-management kmip kms vault",
     "cves": "cve vulnerabilities",
-    "disaster-recovery": "dr failback failover mirror mirroring mirrormaker other-site",
-    "encryption": "cipher-suites ciphers fips key-exchange post-quantum pqc security tls",
+    "disaster-recovery": "dr failback failover mirror mirroring mirrormaker",
+    "encryption": "cipher-suites ciphers security tls",
     "external-ca": "corporate-ca",
     "index": "overview readme",
     "install": "getting-started installation quickstart",
     "kafka-plugins": "plugins",
     "kraft-migration": "migrate migration zookeeper-to-kraft",
-    "lab": "vagrant",
     "limitations": "comparison cp-ansible limits strimzi unsupported",
     "log-redaction": "logging logs redaction",
     "messages": "end-to-end-encryption message-encryption",
@@ -48,22 +52,32 @@ PAGE_ALIASES = {
     "oidc": "oauth oauthbearer sso",
     "outages": "disk-full power-loss status",
     "ports": "firewall",
-    "refused-disks": "refusals",
-    "requirements": "prepare-hosts shared-hosts sizing",
+    "requirements": "sizing",
     "restarts": "patching restart rolling-restart rolling-restarts",
     "revocation": "revoke",
-    "scaling": "controllers kraft rack-awareness reassignment",
+    "scaling": "rack-awareness reassignment",
     "settings": "config configuration",
-    "ssh-and-offline-hosts": "bastion reach-hosts ssh",
-    "support-matrix": "operating-systems systems",
+    "ssh-and-offline-hosts": "bastion ssh",
+    "support-matrix": "operating-systems",
     "team": "offboarding onboarding",
-    "topics-acls-quotas": "acl acls authorization quotas rights topics",
+    "topics-acls-quotas": "acl acls authorization quotas topics",
     "troubleshooting": "errors",
     "upgrade-kafka": "kafka-upgrade rolling-upgrade",
     "upgrade-strongbox": "upgrades",
-    "verify": "claims compliance evidence report-signing reports",
+    "verify": "claims compliance evidence reports",
     "volume-keys": "key-rotation recovery-key",
     "volumes": "disks luks",
+}
+#: Subjects that are one section of a page: the page, the section's heading, and their names.
+SECTION_NAMES = {
+    ("authentication", "Certificate revocation lists (CRLs)"): "crl crls ocsp",
+    ("encryption", "FIPS 140"): "fips",
+    ("encryption", "Hybrid post-quantum key exchange"): "key-exchange ml-kem post-quantum pqc",
+    ("lab", "Virtual machines with Vagrant"): "vagrant",
+    ("requirements", "Prepare a restricted host"): "prepare-hosts rhel",
+    ("requirements", "Run several services on one host"): "shared-hosts",
+    ("scaling", "KRaft controllers"): "controllers kraft",
+    ("verify", "Signed reports"): "report-signing",
 }
 # Search limits: sections quoted, and characters per passage.
 _SECTIONS, _WIDTH = 6, 92
@@ -121,6 +135,8 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
         click.echo(results)
     elif name in pages:
         click.echo_via_pager(_read_text(pages[name]))
+    elif section := _read_named_section(name, pages):
+        click.echo_via_pager(section)
     elif name in examples:
         click.echo(_read_text(examples[name]), nl=False)  # unchanged, so that it can be saved
     elif name == "examples":
@@ -150,15 +166,27 @@ def _read_text(path: Path) -> str:
     return path.read_text(encoding="utf-8")
 
 
+def _read_named_section(name: str, pages: Mapping[str, Path]) -> str:
+    """Return the section that `SECTION_NAMES` has under `name`, with its subsections, or ""."""
+    for (page, heading), names in SECTION_NAMES.items():
+        if name in names.split():
+            _, title, rest = _read_text(pages[page]).partition(f"\n## {heading}\n")
+            return title.lstrip() + rest.partition("\n## ")[0]
+    return ""
+
+
 def _read_page_title(path: Path) -> str:
     return _read_text(path).partition("\n")[0].removeprefix("# ")
 
 
 def _print_table_of_contents(pages: Mapping[str, Path], examples: Mapping[str, Path]) -> None:
     width = max(map(len, pages))
-    click.echo("Pages (`strongbox help PAGE` shows one, `strongbox help -s WORD` searches all):")
-    for name, path in pages.items():
-        click.echo(f"  {name:<{width}}  {_read_page_title(path)}")
+    click.echo("`strongbox help PAGE` shows a page, and `strongbox help -s WORD` searches all.")
+    core = [name for name in CORE_PAGES if name in pages]
+    for title, names in (("The core", core), ("Further pages", sorted(pages.keys() - core))):
+        click.echo(f"\n{title}:")
+        for name in names:
+            click.echo(f"  {name:<{width}}  {_read_page_title(pages[name])}")
     click.echo("\nExample files (`strongbox help examples/NAME >FILE` saves one):")
     for name in examples:
         click.echo(f"  {name}")
@@ -196,6 +224,7 @@ def _list_keywords(heading: _Passage, title: str, index: str) -> str:
     is_title = heading.text.startswith("# ")
     target = f"]({heading.page}.md)" if is_title else f"]({heading.page}.md#{anchor})"
     words = [title, PAGE_ALIASES.get(heading.page, "")]
+    words.append(SECTION_NAMES.get((heading.page, heading.text.lstrip("# ")), ""))
     rows = index.splitlines() if target in index else []
     for row in rows:
         if row.startswith("|") and target in row:

@@ -163,10 +163,10 @@ def pages(tmp_path, monkeypatch):
     [
         ("topics-acls-quotas", "topics-acls-quotas"),
         ("ACLs", "topics-acls-quotas"),
-        ("docs/Rights.md", "topics-acls-quotas"),
+        ("docs/Topics.md", "topics-acls-quotas"),
         ("disaster-recovery", "disaster-recovery"),
         ("Disaster Recovery", "disaster-recovery"),
-        ("other_site", "disaster-recovery"),
+        ("disaster_recovery", "disaster-recovery"),
         ("tls", "tls"),
     ],
 )
@@ -175,30 +175,19 @@ def test_a_page_is_shown_by_any_of_its_names(pages, asked, page):
     assert (shown.exit_code, shown.output.rstrip()) == (0, PAGES[page].rstrip())
 
 
-@pytest.mark.parametrize(
-    ("former", "page"),
-    [
-        ("access", "authentication"),
-        ("migration", "kraft-migration"),
-        ("other-site", "disaster-recovery"),
-        ("reach-hosts", "ssh-and-offline-hosts"),
-        ("refusals", "refused-disks"),
-        ("rights", "topics-acls-quotas"),
-        ("rotation", "certificates"),
-        ("systems", "support-matrix"),
-        ("upgrades", "upgrade-strongbox"),
-    ],
-)
-def test_a_renamed_page_is_shown_by_its_former_name(former, page):
-    shown = run(f"help {former}")
-    assert shown.exit_code == 0
-    assert shown.output.rstrip() == (PROJECT / f"docs/{page}.md").read_text().rstrip()
+@pytest.mark.parametrize(("section", "names"), manual.SECTION_NAMES.items())
+def test_a_subject_within_a_page_is_shown_as_that_section(section, names):
+    for name in names.split():
+        shown = run(f"help {name}")
+        assert shown.exit_code == 0
+        assert re.findall(r"(?m)^## (.*)", shown.output) == [section[1]]
 
 
 def test_pages_and_examples_are_listed():
     listed = run("help")
     assert listed.exit_code == 0
     assert re.search(r"^  settings +Settings$", listed.output, re.MULTILINE)
+    assert listed.output.index("  tutorial ") < listed.output.index("  adopt ")
     assert "  examples/sign-by-acme\n" in listed.output
     assert "examples/sign-by-acme\n" in run("help examples").output
 

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from strongbox.cli.manual import PAGE_ALIASES
+from strongbox.cli.manual import CORE_PAGES, PAGE_ALIASES, SECTION_NAMES
 
 PROJECT = Path(__file__).resolve().parents[3]
 PAGES = sorted(path.name for path in PROJECT.glob("docs/*.md"))
@@ -67,9 +67,17 @@ def test_every_page_is_in_the_navigation_once():
     assert sorted(listed(yaml.safe_load((PROJECT / "mkdocs.yml").read_text())["nav"])) == PAGES
 
 
+def test_the_core_comes_first_in_the_site_and_the_index():
+    core = [f"{page}.md" for page in CORE_PAGES]
+    assert listed(yaml.safe_load((PROJECT / "mkdocs.yml").read_text())["nav"][0]) == core
+    first_section = re.split(r"\n##+ ", (PROJECT / "docs/index.md").read_text())[1]
+    linked = re.findall(r"\]\(([\w-]+\.md)", first_section)
+    assert ["index.md", *dict.fromkeys(linked)] == core
+
+
 def test_each_page_alias_leads_to_exactly_one_page():
     assert {f"{page}.md" for page in PAGE_ALIASES} <= {*PAGES, "changelog.md"}
-    names = " ".join(PAGE_ALIASES.values()).split()
+    names = " ".join([*PAGE_ALIASES.values(), *SECTION_NAMES.values()]).split()
     assert len(names) == len({*names} - {page.removesuffix(".md") for page in PAGES})
 
 
@@ -80,10 +88,6 @@ def test_every_page_is_built_and_can_be_searched(site):
         assert 'data-md-component="search"' in (site / name).read_text()
         assert f'"{name}' in index
     assert "access_acls" in index
-
-
-def test_the_former_address_of_a_page_redirects(site):
-    assert "disaster-recovery.html" in (site / "other-site.html").read_text()
 
 
 def test_site_loads_no_external_resources(site):
