@@ -79,6 +79,11 @@ class KnownGap:
     asked_with: str = ""
 
     @property
+    def is_general(self) -> bool:
+        """Whether every cluster has it, whatever its operators do."""
+        return not self.condition.text and self.kind is not GapKind.CLOSABLE
+
+    @property
     def accepted_as(self) -> tuple[str, ...]:
         """The names in ``evidence_accepted`` of which each accepts it."""
         return tuple(filter(None, (self.id, *self.settings, self.asked_with)))

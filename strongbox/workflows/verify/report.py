@@ -89,7 +89,7 @@ _GAP_KIND_LABELS = {
 _RISK_GROUP_TITLES = {
     RiskGroup.ACTION: "known risks to act on",
     RiskGroup.QUESTION: "known risks that may apply (questions)",
-    RiskGroup.LIMIT: "general limits",
+    RiskGroup.LIMIT: "limits of this cluster's features",
 }
 
 
@@ -513,12 +513,17 @@ class VerificationReport:
         return [risk for risk in self.risks if risk.gap.severity in severities]
 
     def _select_group(self, group: str) -> list[Risk]:
-        return [risk for risk in self.risks if risk.group == group]
+        """Return a group's risks, without the general limits that nobody has accepted."""
+        return [
+            risk
+            for risk in self.risks
+            if risk.group == group and (not risk.gap.is_general or self._find_acceptance(risk))
+        ]
 
     @property
     def _group_totals_text(self) -> str:
         """The number of risks in each group, as text such as "2 to act on (1 high, 1 low),
-        3 questions, 30 general limits".
+        3 questions, 8 limits".
         """
 
         def count(risks: list[Risk], severities: Iterable[Severity]) -> str:
@@ -535,7 +540,7 @@ class VerificationReport:
         return (
             f"{len(actions)} to act on{count(actions, Severity)}, "
             f"{count_with_noun(len(questions), 'question')}{count(questions, [Severity.HIGH])}, "
-            f"{count_with_noun(len(limits), 'general limit')}{count(limits, [Severity.HIGH])}"
+            f"{count_with_noun(len(limits), 'limit')}{count(limits, [Severity.HIGH])}"
         )
 
     def describe_acceptance(self, risk: Risk) -> str:
@@ -812,6 +817,8 @@ def _print_risks(report: VerificationReport, console: Console) -> None:
         risks = report._select_group(group)
         rows = [(risk.gap.id, risk.gap.severity, _describe_risk(risk)) for risk in risks]
         _print_table(console, title, rows)
+    if report.risks:
+        console.print("general limits of every cluster: see `strongbox help known-gaps`")
 
 
 def _print_software_and_hosts(report: VerificationReport, console: Console) -> None:

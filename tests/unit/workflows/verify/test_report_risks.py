@@ -28,14 +28,22 @@ def report(tmp_path_factory):
 
 def test_each_format_lists_the_risks_that_apply_and_no_others(report):
     for text in (report.as_html(""), report.as_json(), shown(report, every=True)):
-        assert text.index("stolen-root-disk") < text.index("redaction-misses-secrets")
+        assert text.index("stolen-root-disk") < text.index("former-ca-passphrase")
         assert "unsigned-reports" not in text and "plugins-not-sandboxed" not in text
 
 
-#: A general limit, a high and a low question, and a medium and a high risk to act on.
+def test_general_limit_is_only_in_the_json_unless_it_is_accepted(report):
+    name = "redaction-misses-secrets"
+    assert name in report.as_json()
+    for text in (report.as_html(""), shown(report, every=True)):
+        assert name not in text and "strongbox help known-gaps" in text
+    assert name in replace(report, accepted={name: {"reason": "reviewed"}}).as_html("")
+
+
+#: A general limit and a feature's, a high and a low question, and two risks to act on.
 FEW = (
-    "redaction-misses-secrets", "keys-in-sudo-recordings", "weak-ssh-algorithms",
-    "unsigned-reports", "stolen-root-disk",
+    "redaction-misses-secrets", "former-ca-passphrase", "keys-in-sudo-recordings",
+    "weak-ssh-algorithms", "unsigned-reports", "stolen-root-disk",
 )  # fmt: skip
 
 
@@ -65,20 +73,20 @@ def test_question_that_readiness_accepts_leaves_the_first_screen(few, name, reas
     assert rest.count(f": {reason}</div>") == 2
 
 
-def test_questions_and_general_limits_are_collapsed_after_the_risks_to_act_on(few):
+def test_questions_and_limits_are_collapsed_after_the_risks_to_act_on(few):
     parts = few.as_html("").split('<details class="more-risks">')
     assert [re.findall(r'<li id="([\w-]+)"', it) for it in parts] == [
         ["stolen-root-disk", "unsigned-reports"],
         ["keys-in-sudo-recordings", "weak-ssh-algorithms"],
-        ["redaction-misses-secrets"],
+        ["former-ca-passphrase"],
     ]
     assert "<code>strongbox run site</code>" in parts[0]
     groups = [it["group"] for it in json.loads(few.as_json())["risks"]]
-    assert groups == ["action", "question", "action", "limit", "question"]
+    assert groups == ["action", "question", "action", "limit", "limit", "question"]
 
 
 def test_short_output_only_counts_each_group(few):
-    totals = "known risks: 2 to act on (1 high, 1 medium), 2 questions (1 high), 1 general limit;"
+    totals = "known risks: 2 to act on (1 high, 1 medium), 2 questions (1 high), 1 limit;"
     assert totals in shown(few) and "stolen-root-disk" not in shown(few)
 
 
