@@ -124,7 +124,7 @@ def check_other_sysctls(it: CheckInput) -> CheckResult:
 
 @define_check(
     "host.recordings",
-    "sudo's I/O recordings have no session in which an earlier release sent secrets unencrypted",
+    "sudo's I/O recordings have no session in which a deploy sent secrets unencrypted",
     "SC-12",
     "SC-28",
 )

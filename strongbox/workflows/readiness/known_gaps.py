@@ -1,6 +1,6 @@
-"""The catalogue of known security gaps, from which the manual's tables and reports' risks come.
+"""The catalogue of known security gaps, from which the manual's list and reports' risks come.
 
-An entry is removed only when its gap is fixed. After a change, regenerate the manual's tables with
+An entry is removed only when its gap is fixed. After a change, regenerate the manual's list with
 ``python -m tests.unit.docs.test_known_gap_tables``.
 """
 
@@ -51,11 +51,11 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.SSH_KEY_ONLY,
         title="A copy of a host's system disk can obtain its encryption keys",
-        statement="Whoever copies a host's unencrypted root disk and takes its address can pose "
-        "as the host. A deploy then sends them its disk keys, a certificate, which for a broker "
-        "is a super user's, and the salted passwords.",
-        fix="Run `strongbox run site`, which pins each host that has encrypted volumes, and do not "
-        "set `volumes_unlock_on_ssh_key`.",
+        statement="Whoever copies a host's unencrypted root disk and takes its address can pose as "
+        "the host. A deploy then sends them its disk keys, the salted passwords and a certificate, "
+        "which for a broker is a super user's.",
+        fix="Run `strongbox run site`, which pins each host that has encrypted volumes. Remove "
+        "`volumes_unlock_on_ssh_key`.",
         page="host-identity.md",
         settings=("volumes_unlock_on_ssh_key",),
     ),
@@ -65,10 +65,11 @@ _GAPS = (
         GapKind.INHERENT,
         when.ALWAYS,
         title="A tampered system disk can capture encryption keys",
-        statement="Whoever can write to a host's root disk can take the disk keys at the next "
-        "unlock. strongbox does not encrypt that disk.",
+        statement="strongbox does not encrypt the root disk, which holds the configuration, the "
+        "journal and the SSH host key. Whoever can write to it can replace a program, and take the "
+        "disk keys at the next unlock.",
         fix="Encrypt the root disk, and use Secure Boot.",
-        page="threat-model.md#someone-who-writes-to-the-root-disk",
+        page="host-identity.md#limits",
     ),
     KnownGap(
         "copied-virtual-tpm",
@@ -86,11 +87,11 @@ _GAPS = (
         GapKind.INHERENT,
         when.BOOT_UNLOCK,
         title="A stolen host can unlock its own disks",
-        statement="Whoever can boot a host that unlocks its own volumes can read its data, while "
-        "it reaches the key service.",
+        statement="Whoever can boot such a host where it reaches the key service can read its "
+        "data. They can also boot another system that has the same Secure Boot state.",
         fix="Use an encrypted or verified root disk. After a theft, revoke the host in the key "
         "service.",
-        page="threat-model.md#a-thief-with-a-host-that-unlocks-at-boot",
+        page="boot-unlock.md#limits",
     ),
     KnownGap(
         "tpm-serves-any-system",
@@ -98,8 +99,7 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.NO_PCRS,
         title="Disks unlock without a verified boot",
-        statement="The TPM releases the credential that unlocks a host's volumes to any system "
-        "that is booted on it.",
+        statement="The TPM releases the host's credential to any system that is booted on it.",
         fix="Remove `volumes_unlock_pcrs`, and use Secure Boot with an encrypted or verified "
         "root disk.",
         page="boot-unlock.md#bind-the-credential-to-the-boot-state",
@@ -124,9 +124,10 @@ _GAPS = (
         GapKind.INHERENT,
         when.VOLUMES,
         title="Disk encryption does not detect tampering",
-        statement="Disk encryption does not detect that data blocks were changed or put back.",
+        statement="Disk encryption does not detect that data blocks were changed, or replaced by "
+        "older ones.",
         fix="Restrict write access to disks, and encrypt messages.",
-        page="threat-model.md#someone-who-writes-to-a-luks-data-disk",
+        page="encryption.md",
     ),
     KnownGap(
         "storage-deceives-start-guard",
@@ -134,10 +135,10 @@ _GAPS = (
         GapKind.DEFECT,
         when.LUKS,
         title="Services can start on a substituted disk",
-        statement="If root opens a substituted disk by hand, storage that changes between two "
-        "reads can deceive the test that keeps services from starting on it.",
+        statement="If root opens a substituted disk by hand, storage that changes its first block "
+        "between two reads can deceive the start guard, so that services start on it.",
         fix="Open volumes only with `strongbox run unlock` or their recovery key.",
-        page="threat-model.md#someone-who-writes-to-a-luks-data-disk",
+        page="volume-keys.md#replace-a-substituted-disk",
     ),
     KnownGap(
         "timers-run-on-substituted-disk",
@@ -156,7 +157,8 @@ _GAPS = (
         GapKind.DEFECT,
         when.LUKS,
         title="A snapshot from before a re-encryption is not authenticated",
-        statement="A restore must trust the LUKS header in a snapshot from before a re-encryption.",
+        statement="To restore a snapshot from before a re-encryption, you must trust its LUKS "
+        "header.",
         fix="Restrict write access to snapshots.",
         page="backup.md#restore-a-cluster-from-snapshots",
     ),
@@ -166,8 +168,7 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.EXTRA_KEYSLOTS,
         title="A disk key that another program manages is not monitored",
-        statement="The key in a LUKS keyslot that another program manages can be replaced "
-        "unnoticed.",
+        statement="The key in that LUKS keyslot can be replaced unnoticed.",
         fix="Remove the keyslot and `volumes_extra_keyslots`.",
         page="volume-keys.md#remove-an-unknown-keyslot",
         settings=("volumes_extra_keyslots",),
@@ -178,9 +179,10 @@ _GAPS = (
         GapKind.DEFECT,
         when.LUKS,
         title="A moved disk is trusted on first use",
-        statement="A host that has no record of a volume's header, as after the disk was moved, "
-        "takes the disk and the holders that its key backups name on trust. It formats the disk "
-        "if that was zeroed.",
+        statement="A host that has no pin of a volume's header, as after the disk was moved, "
+        "trusts the disk and the labels of its key backups, and formats a zeroed disk. Unless the "
+        "trust anchor lists those backups, a writer of `custody/` can substitute them, or put back "
+        "older ones.",
         fix="If others could write to the disk, rotate all its keys and re-encrypt it.",
         page="volume-keys.md#volumes-without-a-pin",
     ),
@@ -190,10 +192,10 @@ _GAPS = (
         GapKind.INHERENT,
         when.LUKS,
         title="Retired disk keys can still decrypt data",
-        statement="An old key with a header of its time still decrypts a disk after a key "
-        "rotation or an erasure. Git keeps the header backups.",
+        statement="After a key rotation or an erasure, an old key still decrypts the disk together "
+        "with a LUKS header of its time. Git keeps backups of those headers.",
         fix="Re-encrypt the disk, or destroy it.",
-        page="threat-model.md#a-thief-with-a-disk-or-snapshot",
+        page="volume-keys.md#re-encrypt-a-volume",
     ),
     KnownGap(
         "kmip-shared-key",
@@ -201,7 +203,7 @@ _GAPS = (
         GapKind.DEFECT,
         when.KMIP_CUSTODY,
         title="All hosts share one key-encryption key",
-        statement="All hosts use one KMIP key. So a host can unwrap other hosts' disk keys, and a "
+        statement="All hosts use one key. So a host can unwrap other hosts' disk keys, and a "
         "former user of that key can forge a wrapped key.",
         fix="Restrict access to `custody/`, or use Vault or AWS KMS.",
         page="custody.md#set-up-a-kmip-server-such-as-ciphertrust-manager",
@@ -212,9 +214,10 @@ _GAPS = (
         GapKind.DEFECT,
         when.unknown("A host had swap or unencrypted data before"),
         title="Data from before encryption is not erased",
-        statement="Former swap areas, and a disk from which data was moved to an encrypted "
-        "volume, are not erased.",
-        fix="Overwrite them.",
+        statement="strongbox does not erase former swap areas, or a disk from which data was moved "
+        "to an encrypted volume. On AWS, a re-encryption keeps the old volumes until "
+        "`ebs_delete_old`.",
+        fix="Overwrite or delete them.",
         page="roles.md#apply-the-roles",
     ),
     KnownGap(
@@ -223,9 +226,8 @@ _GAPS = (
         GapKind.DEFECT,
         when.ALWAYS,
         title="Services start even if host hardening fails",
-        statement="A service starts even if the kernel refuses its hardening parameters, or if "
-        "someone has enabled kdump or hibernation again. Its own memory is still kept out of swap "
-        "and core dumps.",
+        statement="A service starts even if the kernel refuses its hardening parameters, or kdump "
+        "or hibernation was enabled again. Its memory still stays out of swap and core dumps.",
         fix="Run `strongbox run verify` after reboots.",
         page="hardening.md#controls",
     ),
@@ -235,10 +237,11 @@ _GAPS = (
         GapKind.DEFECT,
         when.AWS,
         title="Permission to tag volumes can hide or reassign them",
-        statement="Whoever sets EC2 tags can hide a host's detached volumes, or assign them to "
-        "another host of the cluster.",
+        statement="Whoever sets EC2 tags can hide a host's detached volumes, so that it gets empty "
+        "ones, or assign them to another host of the cluster. They can also hide leftovers from "
+        "the check `volumes.ebs`.",
         fix="Restrict tagging with IAM.",
-        page="threat-model.md#someone-who-sets-ec2-tags-but-may-not-use-the-kms-key",
+        page="aws.md#iam-permissions",
     ),
     KnownGap(
         "revocation-not-checked-everywhere",
@@ -257,9 +260,9 @@ _GAPS = (
         GapKind.DEFECT,
         when.ALWAYS,
         title="Replaced certificates stay valid",
-        statement="A renewal does not revoke a host's or connector's previous certificates, and "
-        "a disk that is moved or restored under the same host name keeps its keys. A host that is "
-        "installed from an old copy of the cluster folder lacks newer revocations of hosts.",
+        statement="A renewal does not revoke a host's or connector's previous certificates. A disk "
+        "that is moved or restored under the same host name keeps its keys. A host that is "
+        "installed from an outdated clone lacks the newer revocations of hosts.",
         fix="If a copy of a key may exist, renew it and revoke with `--superseded`. Run `git pull` "
         "before `strongbox run site`.",
         page="revocation.md#revoke-a-host-or-connector",
@@ -270,8 +273,8 @@ _GAPS = (
         GapKind.DEFECT,
         when.CONNECT,
         title="A Connect worker that is down misses revocations",
-        statement="A Connect worker that was down while an operator was revoked accepts that "
-        "operator at its REST API if it starts by itself.",
+        statement="A worker that was down while an operator was revoked, and then starts by "
+        "itself, still accepts that operator at its REST API.",
         fix="Run `strongbox run unlock` when it is back.",
         page="revocation.md#where-revoked-certificates-are-recorded",
     ),
@@ -284,7 +287,7 @@ _GAPS = (
         statement="If `clear_until` is set and removed again between two verifications, a busy "
         "topic can hold plaintext that no report finds.",
         fix="Verify before you remove `clear_until`, or run `strongbox messages keys`.",
-        page="verify.md#remove-old-plaintext",
+        page="verify.md#show-that-encrypted-topics-hold-only-ciphertext",
     ),
     KnownGap(
         "zookeeper-keeps-connections",
@@ -296,7 +299,7 @@ _GAPS = (
         "rotation restarts it only if a host was revoked, no server is skipped, and there are at "
         "least three.",
         fix="Otherwise, restart it after a CA rotation that follows a leak.",
-        page="revocation.md#compromised-host",
+        page="certificates.md#rotate-a-ca",
     ),
     KnownGap(
         "former-ca-passphrase",
@@ -304,9 +307,10 @@ _GAPS = (
         GapKind.INHERENT,
         when.CA_KEY_FILES,
         title="A former passphrase still opens the CA keys",
-        statement="A former CA passphrase still opens the CA keys in Git's history.",
+        statement="A former CA passphrase still opens the CA keys in Git's history. Whoever reads "
+        "`ca/` can also guess passphrases offline, slowed by scrypt.",
         fix="Rotate the CAs when someone who knew the passphrase leaves.",
-        page="threat-model.md#an-operator-who-has-left",
+        page="revocation.md#compromised-ca-key-or-passphrase",
     ),
     KnownGap(
         "client-keys-on-operator-machine",
@@ -314,10 +318,9 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.unknown("A client bundle was issued without a CSR"),
         title="Applications' private keys are stored on an operator's machine",
-        statement="Clients' private keys are generated on the operator's machine, where their "
-        "bundles are not encrypted.",
-        fix="Issue bundles for the applications' own CSRs. Otherwise, encrypt that machine's "
-        "disk, and delete delivered bundles.",
+        statement="That client's private key was generated on the operator's machine, and is not "
+        "encrypted there.",
+        fix="Issue bundles for the applications' own CSRs, or delete delivered bundles.",
         page="client-setup.md#keep-the-key-with-the-application",
     ),
     KnownGap(
@@ -337,8 +340,8 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.UNLISTED_RECORDS,
         title="Records of issued certificates can be altered",
-        statement="Whoever can write to `ca/` can edit the records of certificates that an "
-        "earlier release issued, and so hide or misdate a client's key.",
+        statement="Whoever can write to `ca/` can edit the records of those certificates, and so "
+        "hide or misdate a client's key.",
         fix="Run `strongbox ca sign`, and commit `ca-trust/`.",
         page="threat-model.md#records-issuers-and-csrs",
     ),
@@ -371,8 +374,8 @@ _GAPS = (
         GapKind.INHERENT,
         when.NO_GIT,
         title="A rollback of the CA files can go unnoticed",
-        statement="Without Git's history, a `ca/` that is put back to a state from before its "
-        "first trust anchor looks like an older folder. Converting it trusts retired CAs again.",
+        statement="Without Git's history, nothing shows that the trust anchor was deleted and an "
+        "earlier `ca/` put back. `strongbox ca sign` then trusts retired CAs again.",
         fix="Keep the folder in Git.",
         page="certificates.md#the-trust-anchor",
     ),
@@ -394,9 +397,9 @@ _GAPS = (
         when.ALWAYS,
         title="Some encryption is not quantum-resistant",
         statement="SSH, age and some ports have no post-quantum key exchange, so a future quantum "
-        "computer could decrypt what is recorded today.",
+        "computer could decrypt what is recorded today. SSH carries the disk keys.",
         fix="Keep that traffic and `custody/` private.",
-        page="threat-model.md#someone-who-records-traffic-and-later-has-a-quantum-computer",
+        page="encryption.md#what-stays-classical",
     ),
     KnownGap(
         "untested-application-proof",
@@ -407,8 +410,8 @@ _GAPS = (
             when.OIDC_APPLICATIONS,
         ),
         title="The separation of users from applications is untested",
-        statement="Deploys and verification do not notice if the claims that should identify an "
-        "application's token are in users' tokens too.",
+        statement="Nothing notices if users' tokens also have the claims that should identify an "
+        "application.",
         fix="Test that a user's token is refused.",
         page="oidc.md#tell-applications-from-users",
     ),
@@ -452,8 +455,7 @@ _GAPS = (
         title="An isolated broker keeps old ACLs and passwords",
         statement="A broker that cannot reach the controllers or ZooKeeper keeps serving with its "
         "former ACLs and passwords. Runs fail and name it, unless it is skipped or belongs to a "
-        "takeover's old cluster. Verification does not compare passwords or topics between "
-        "brokers.",
+        "takeover's old cluster. Verification does not compare the brokers' passwords or topics.",
         fix="Reconnect or stop it.",
         page="topics-acls-quotas.md#confirmation-by-every-broker",
     ),
@@ -463,11 +465,11 @@ _GAPS = (
         GapKind.DEFECT,
         when.ALWAYS,
         title="An isolated broker outside the inventory goes unnoticed",
-        statement="Runs do not see a broker that is both cut off from the cluster and missing "
-        "from the inventory, so it keeps its former ACLs and passwords. Your own deploy gets no "
-        "confirmation from brokers if it calls a role's operations in place of its deploy steps.",
-        fix="Stop a broker before you remove it from the inventory, and finish with a whole "
-        "`strongbox run site`.",
+        statement="Runs do not notice a broker that is both cut off from the cluster and missing "
+        "from the inventory, so it keeps its former ACLs and passwords. If your own deploy calls a "
+        "role's operations directly, no broker confirms its changes.",
+        fix="Stop a broker before you remove it from the inventory, and finish with `strongbox run "
+        "site`.",
         page="topics-acls-quotas.md#confirmation-by-every-broker",
     ),
     KnownGap(
@@ -477,9 +479,10 @@ _GAPS = (
         when.ALWAYS,
         title="An administrator can suspend a revocation",
         statement="Root on a server, or a hostile super user, can end a revocation until the next "
-        "run.",
+        "run. Whoever may create ACLs can also revoke clients, and make a server refuse its peers "
+        "after a restart.",
         fix="Alert on ACL changes and on the check `access.revoked`.",
-        page="threat-model.md#root-on-one-host",
+        page="revocation.md#how-blocked-principals-stay-blocked",
     ),
     KnownGap(
         "takeover-plaintext",
@@ -487,9 +490,9 @@ _GAPS = (
         GapKind.INHERENT,
         when.TAKEOVER,
         title="Traffic is unencrypted and unrestricted during a takeover",
-        statement="During a takeover, plaintext ports are open and no ACL is enforced.",
+        statement="Plaintext ports are open, and no ACL is enforced.",
         fix="Firewall those ports, and the old ZooKeeper.",
-        page="threat-model.md#an-application-without-acls",
+        page="adopt.md#risks-during-the-takeover",
     ),
     KnownGap(
         "one-host-misleads-takeover",
@@ -497,9 +500,8 @@ _GAPS = (
         GapKind.DEFECT,
         when.MIGRATION_OR_TAKEOVER,
         title="One compromised host can mislead a migration",
-        statement="In a takeover or migration, root on one host can misreport where partitions "
-        "are. It can also mislead a run about the phase if it is the only broker or controller, "
-        "or during a rollback.",
+        statement="Root on one host can misreport where partitions are. During a rollback, or on "
+        "the only broker or controller, root can also misreport the phase.",
         fix="Read the dry run first.",
         page="kraft-migration.md",
     ),
@@ -509,10 +511,11 @@ _GAPS = (
         GapKind.INHERENT,
         when.ALWAYS,
         title="An authorized application can overload a broker",
-        statement="An application that may write can exhaust a broker's memory, as with several "
-        "large requests at once.",
+        statement="An application that may write can exhaust a broker's memory: with several "
+        "requests at once, large Snappy blocks or zstd windows, or an uncompressed batch's "
+        "headers.",
         fix="Grant `Write` only to trusted applications.",
-        page="cves.md#what-the-limits-do-not-prevent",
+        page="cves.md#limits-on-a-batch",
     ),
     KnownGap(
         "plugins-not-sandboxed",
@@ -520,10 +523,11 @@ _GAPS = (
         GapKind.INHERENT,
         when.CONNECT,
         title="Connector plugins can read all connectors' secrets",
-        statement="Connect plugins are not sandboxed. One that reads files can reach all of a "
-        "worker's keys and secrets.",
+        statement="Connect plugins are not sandboxed: their code can read the worker's keys and "
+        "all connectors' secrets. Settings can also lead a plugin to those files, through a parent "
+        "folder, a wildcard, `/proc` or a path that it assembles.",
         fix="Review plugins and their settings, and give each team its own workers.",
-        page="threat-model.md#a-connector",
+        page="connect.md#limits",
     ),
     KnownGap(
         "connect-beside-broker",
@@ -531,8 +535,8 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.CONNECT_BESIDE_BROKER,
         title="A connector plugin can impersonate a broker",
-        statement="A Connect plugin on a broker's host can pose as that broker or its controller "
-        "while it is down.",
+        statement="While a broker or controller on that host is down, a plugin can take its port "
+        "and pose as it.",
         fix="Move the workers to their own hosts, and remove `connect_beside_broker`.",
         page="requirements.md#run-several-services-on-one-host",
         settings=("connect_beside_broker",),
@@ -543,11 +547,12 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.EXTERNAL_CA,
         title="The external CA can impersonate a broker",
-        statement="The external CA can pose as a broker to applications and Connect workers, and "
-        "so control the workers.",
+        statement="With access to the network, that CA can pose as a broker to applications and "
+        "Connect workers. It can then read and alter their traffic, reuse their tokens, relay "
+        "SCRAM logins, and control the workers.",
         fix="Set `tls_client_issuer = \"own\"`. Your company's PKI can sign the cluster's CAs "
         "instead.",
-        page="threat-model.md#an-external-ca",
+        page="external-ca.md",
         settings=("tls_client_issuer",),
     ),
     KnownGap(
@@ -567,7 +572,8 @@ _GAPS = (
         GapKind.INHERENT,
         when.ENCRYPTING_CONNECTOR,
         title="Error messages can reveal encrypted data",
-        statement="A connector's errors can quote the plaintext of encrypted messages.",
+        statement="A connector's errors can quote the plaintext of encrypted messages. They reach "
+        "the workers' status topic and logs, and the output of commands, but no report.",
         fix="Restrict the status topic, the logs and `connect_viewers`.",
         page="connect.md#encrypt-a-connectors-messages",
     ),
@@ -578,9 +584,10 @@ _GAPS = (
         when.ENCRYPTED_MESSAGES,
         title="Readers of encrypted messages can forge them",
         statement="Readers of encrypted messages can forge records. Brokers see record keys and "
-        "headers, and can drop, repeat or move records.",
+        "headers, and can drop, repeat or move records. As brokers have no key, a producer can "
+        "store plaintext behind a valid message header on purpose.",
         fix="Sign and number messages in the application.",
-        page="messages.md",
+        page="messages.md#what-is-not-protected",
     ),
     KnownGap(
         "readers-cache-keys",
@@ -589,9 +596,9 @@ _GAPS = (
         when.ENCRYPTED_MESSAGES,
         title="A deleted message key stays usable for 48 hours",
         statement="Running readers can still decrypt for 48 hours after a message key is deleted. "
-        "They accept injected plaintext until a topic's `clear_until`.",
+        "Until a topic's `clear_until`, they accept plaintext from anyone who may write to it.",
         fix="Restart them, and keep that period short.",
-        page="messages.md",
+        page="messages.md#erase-messages-crypto-shredding",
     ),
     KnownGap(
         "writer-repeats-nonce",
@@ -601,8 +608,8 @@ _GAPS = (
         title="Restoring a memory snapshot weakens message encryption",
         statement="A writer of encrypted messages that is restored from a memory snapshot can "
         "repeat a nonce.",
-        fix="Reset it after a restore.",
-        page="messages.md",
+        fix="Reset its encryptor after a restore.",
+        page="messages.md#what-is-not-protected",
     ),
     KnownGap(
         "unwanted-message-readers",
@@ -633,9 +640,10 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.unknown("Operators share an SSH account"),
         title="Operators are not individually accountable",
-        statement="An operator can state any name in their audit events.",
+        statement="An operator, or any other user of a host, can state any operator's name in "
+        "audit events. In `alice as deploy`, only the account `deploy` is proven.",
         fix="Give each operator a personal SSH account, and compare the SSH events.",
-        page="audit.md#limits",
+        page="audit.md#host-events",
     ),
     KnownGap(
         "audit-events-lost",
@@ -643,7 +651,7 @@ _GAPS = (
         GapKind.INHERENT,
         when.ALWAYS,
         title="The audit log can be incomplete",
-        statement="Audit events can be lost, only counted or silenced. Kafka keeps serving when "
+        statement="Audit events can be lost in a crash, or only counted. Kafka keeps serving when "
         "it cannot write them.",
         fix="Act on the audit alerts.",
         page="audit.md#limits",
@@ -654,9 +662,9 @@ _GAPS = (
         GapKind.DEFECT,
         when.ALWAYS,
         title="Audit events omit some details",
-        statement="Audit events lack new values that are free text, those of groups, quotas and "
-        "connectors, and whose quota or password changed. Reads of Connect's REST API are not "
-        "logged.",
+        statement="Audit events do not say whose quota or password changed. They omit the new "
+        "settings of groups, quotas and connectors, and any value that is free text. Reads of "
+        "Connect's REST API are not logged.",
         fix="Make changes through Git.",
         page="audit.md#kafka-events",
     ),
@@ -688,10 +696,10 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.unknown("Reports are not archived out of operators' reach"),
         title="Compliance reports can be deleted unnoticed",
-        statement="The newest reports can be deleted unnoticed, even if they are signed. Only "
-        "reports hold the audit log's checkpoints and the dates on which keys and updates were "
-        "first seen, so that sets these back, and a fresh checkout has none. The first signed "
-        "report takes them from unsigned ones.",
+        statement="The newest reports and erasure records can be deleted unnoticed, even if they "
+        "are signed. That sets back the audit log's checkpoints, and the dates on which keys and "
+        "updates were first seen. If no signed report is left, a forged one can supply those. "
+        "While an erasure is interrupted, the start of its record can be forged too.",
         fix="Verify in one place, with signing, and archive each report where operators cannot "
         "delete it.",
         page="verify.md#what-a-report-inherits",
@@ -715,8 +723,9 @@ _GAPS = (
         title="Arrival of audit events in the SIEM is not confirmed",
         statement="Verification shows that a receiver accepted the audit events, but not that "
         "they are in your SIEM.",
-        fix="Set `audit_found`, and act on the check `files.content`.",
-        page="audit.md",
+        fix="Set `audit_found`. Act on the check `files.content`, which reports a changed "
+        "receiver.",
+        page="audit.md#forward-events-to-a-siem",
         settings=("audit_found",),
     ),
     KnownGap(
@@ -725,9 +734,8 @@ _GAPS = (
         GapKind.DEFECT,
         when.ALWAYS,
         title="Checks rely on samples and on what hosts report",
-        statement="Checks sample records and znodes, skip some mirrored topics, trust files' "
-        "change times, and ignore an external CA's revocations. They miss a systemd override that "
-        "was removed after its unit started. Root on a host can lie to them.",
+        statement="Some checks only take samples, or trust files' change times. Root on a host can "
+        "lie to any check that inspects that host.",
         fix="Use independent monitoring too.",
         page="checks.md",
     ),
@@ -747,8 +755,8 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.ENCRYPTED_SWAP,
         title="The swap encryption key can be replaced unnoticed",
-        statement="Verification does not notice if root replaces the random key of encrypted swap "
-        "with a known one.",
+        statement="Verification does not notice if root replaces the random key of swap with a "
+        "known one.",
         fix='Set `hardening_swap = "off"`, the default.',
         page="hardening.md#use-encrypted-swap",
         settings=("hardening_swap",),
@@ -760,8 +768,7 @@ _GAPS = (
         when.AWS,
         title="Some copies of cloud disks are not detected",
         statement="The check `volumes.ebs` cannot see copies in other accounts, or in regions that "
-        "it names as unread. AWS does not report a copied snapshot's source, so it is recognized "
-        "only by its description, size or tag.",
+        "it names as unread. It recognizes a copied snapshot only by its description, size or tag.",
         fix="Review these yourself.",
         page="aws.md#the-check-volumesebs",
     ),
@@ -781,10 +788,9 @@ _GAPS = (
         GapKind.DEFECT,
         when.ALWAYS,
         title="An old copy of the configuration can undo changes",
-        statement="An old copy of the cluster folder issues client bundles from a retired CA. "
-        "Deploys do not notice its outdated settings if it is not in Git or is strongbox's own "
-        "repository, and notice a colleague's uncommitted changes only in part. Your own pyinfra "
-        "deploys of strongbox's roles notice neither.",
+        statement="An outdated clone can issue client bundles from a retired CA. Its outdated "
+        "settings go unnoticed where commits are not compared: without Git, in your own deploys of "
+        "single roles, and after most uncommitted changes.",
         fix="Run `git pull` first, or deploy only from CI.",
         page="team.md#a-clone-that-is-out-of-date",
     ),
@@ -816,9 +822,8 @@ _GAPS = (
         GapKind.CLOSABLE,
         when.unknown("SSH reaches a bastion without `StrictHostKeyChecking yes`"),
         title="An SSH jump host's identity is not always verified",
-        statement="strongbox cannot check a bastion's key behind a `ProxyCommand` in your own "
-        "pyinfra deploys, on an existing shared connection, in other SSH clients, or in an `ssh` "
-        "that a script starts by its full path.",
+        statement="strongbox cannot check that key on an existing shared connection, in other SSH "
+        "clients, or behind some proxy commands.",
         fix="Set `StrictHostKeyChecking yes` in the SSH configuration.",
         page="ssh-and-offline-hosts.md#trust-host-keys",
     ),
@@ -861,10 +866,10 @@ _GAPS = (
         GapKind.INHERENT,
         when.unknown("sudo asks for a password"),
         title="The operator's sudo password is visible to hosts",
-        statement="A bastion that records sessions, root on a host, and even a refused impostor "
-        "see the operator's sudo password.",
-        fix="Use that password nowhere else, and let no sshd accept it.",
-        page="threat-model.md#someone-who-reads-sudos-or-a-bastions-session-recordings",
+        statement="Root on a host, a bastion that decrypts SSH, and even a refused impostor see "
+        "that password.",
+        fix="Use it nowhere else, and let no sshd accept it.",
+        page="ssh-and-offline-hosts.md#sudo-with-a-password",
     ),
     KnownGap(
         "unsigned-releases",
@@ -903,14 +908,12 @@ _GAPS = (
         "keys-in-sudo-recordings",
         Severity.HIGH,
         GapKind.CLOSABLE,
-        when.unknown(
-            "strongbox 2026.12.29.34920 or earlier deployed to hosts on which sudo records sessions"
-        ),
+        when.unknown("sudo has recorded deploys that sent secrets unencrypted"),
         title="Recordings of administrator sessions contain encryption keys",
-        statement="sudo's recordings of deploys by early releases hold the cluster's keys. The "
-        "check `host.recordings` passes once the recordings are deleted, even if the keys are "
-        "still in use.",
-        fix="Rotate the keys as the manual describes, and then delete the recordings.",
+        statement="Such recordings hold the cluster's keys. The changelog names the affected "
+        "versions. The check `host.recordings` passes once the recordings are deleted, even if the "
+        "keys are still in use.",
+        fix="Rotate the keys, and then delete the recordings.",
         page="upgrade-strongbox.md#recover-from-recorded-sudo-sessions",
         ruled_out_by=FIRST_RELEASE,
         asked_with="skipped-upgrade-steps",
@@ -920,11 +923,11 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.unknown(
-            "strongbox 2026.12.26.65926 or earlier installed node_exporter or the audit forwarder"
+            "node_exporter or the audit forwarder has had a certificate with its host's SANs"
         ),
         title="Old keys of monitoring agents can impersonate a host",
-        statement="The keys that early releases gave node_exporter and the audit forwarder can "
-        "pass as their host.",
+        statement="The key of such a certificate can pose as the host, for as long as its CA is "
+        "trusted. The changelog names the affected versions.",
         fix="Run `strongbox run site`, and rotate the `cluster` CA.",
         page="upgrade-strongbox.md#upgrade-a-cluster-folder",
         ruled_out_by=FIRST_RELEASE,
@@ -934,11 +937,11 @@ _GAPS = (
         "skipped-upgrade-steps",
         Severity.MEDIUM,
         GapKind.CLOSABLE,
-        when.unknown("An earlier release deployed the cluster, and its upgrade steps are not done"),
+        when.unknown("strongbox was upgraded without the steps in its changelog"),
         title="Security steps of an upgrade are outstanding",
-        statement="Running connectors are not checked against newer rules, Vault policies for "
-        "message keys can be too wide, and old reports and dead letters can quote plaintext.",
-        fix="Follow all upgrade steps for that release.",
+        statement="An upgrade does not repair everything by itself. The steps that are marked High "
+        "or Medium need an operator.",
+        fix="Take the steps in `strongbox help changelog`.",
         page="upgrade-strongbox.md#upgrade-a-cluster-folder",
         ruled_out_by=FIRST_RELEASE,
     ),
