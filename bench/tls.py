@@ -169,7 +169,12 @@ def _start_broker(cluster: LocalCluster, number: int, is_stock: bool) -> LocalBr
     else:
         listener, more = "UNJOINED", {"strongbox.tls.join.listeners": "INTERNAL,CLIENT"}
     return cluster.start_broker(
-        number, {listener: {}}, is_stock=is_stock, properties=more, kafka_config=_NO_FLUSHES
+        number,
+        {listener: {}},
+        is_stock=is_stock,
+        properties=more,
+        kafka_config=_NO_FLUSHES,
+        kafka_allow_acks_from_memory=True,
     )
 
 

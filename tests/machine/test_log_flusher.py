@@ -1,5 +1,5 @@
-"""A broker flushes changed partitions at a limited rate, leaves flush.ms to Kafka, and treats
-a failed flush as a failed disk.
+"""A broker that acknowledges from memory flushes changed partitions at a limited rate, leaves
+flush.ms to Kafka, and treats a failed flush as a failed disk.
 """
 
 import itertools
@@ -31,10 +31,11 @@ class _TracedBroker:
         cluster.start_controller()
         properties = {"strongbox.flushes.per.second": _RATE, "log.initial.task.delay.ms": 0}
         broker = cluster.start_broker(
-            1, {}, options=[JAVA[1]], properties=properties, kafka_heap=HEAP
-        )
+            1, {}, options=[JAVA[1]], properties=properties, kafka_heap=HEAP,
+            kafka_allow_acks_from_memory=True,
+        )  # fmt: skip
         cluster.create_topics(broker, ["busy", "deleted"], len(_BUSY))
-        cluster.create_topics(broker, ["idle", "once", "marker"])
+        cluster.create_topics(broker, ["idle", "once", "marker", "new"])
         for topic, interval in {"never": 2**63 - 1, "daily": 86_400_000, "often": 1}.items():
             cluster.create_topics(broker, [topic], topic_config={"flush.ms": str(interval)})
         self.config = cluster.client_config(broker, "INTERNAL", "ssl")
@@ -146,10 +147,10 @@ def test_each_thread_reports_its_last_success(broker):
     assert evaluate_tasks(HostTasks(tasks)).wrong == []
 
 
-def test_a_segment_that_cannot_be_opened_is_reported_and_tried_again(broker):
-    segment = next(Path(f"/proc/{broker.process.pid}/cwd").glob("**/once-0/*.log")).resolve()
-    broker.trace("-P", segment, "-e", "inject=openat:error=EMFILE")
-    broker.produce("once-0")
+def test_a_folder_that_cannot_be_opened_is_reported_and_tried_again(broker):
+    folder = next(Path(f"/proc/{broker.process.pid}/cwd").glob("**/new-0")).resolve()
+    broker.trace("-P", folder, "-e", "inject=openat:error=EMFILE")
+    broker.produce("new-0")
     until(lambda: "Too many open files" in broker.read_task().error, "the error")
     broker.trace("-e", "fdatasync")
     until(lambda: not broker.read_task().error, "a pass without an error")
@@ -163,7 +164,7 @@ def test_a_failed_flush_takes_the_log_directory_offline(broker):
     until(lambda: broker.process.poll() is not None, "the broker to halt")
     (finding,) = evaluate_tasks(HostTasks((broker.read_task(),))).wrong
     assert re.match(
-        "kafka: the periodic flush has failed .* is offline after .*Input/output error", finding
+        "kafka: the log flush has failed .* is offline after .*Input/output error", finding
     )
     (failure,) = read_records(broker.folder)
     assert (failure.folder, failure.error) == (f"{broker.folder}/kafka/data", "Input/output error")

@@ -26,7 +26,7 @@ final class ProduceData {
             return topic.name();
         }
         if (metadata == null) {
-            Object logs = LogFlusher.findLogManager();
+            Object logs = KafkaLogs.findLogManager();
             var field = CurrentRequest.openField(logs.getClass(), "configRepository");
             metadata = (MetadataCache) field.get(logs);
         }

@@ -122,6 +122,8 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         _check_config_would_start(observed[host.name], brokers[host.name])
         if line := describe_lowered_record_limit(observed[host.name], brokers[host.name]):
             once_per_run(line, partial(logger.warning, line))
+        if line := describe_new_flush(observed[host.name], brokers[host.name]):
+            once_per_run(line, partial(logger.warning, line))
         if note := _describe_undersized_defaults(observed[host.name], brokers[host.name]):
             once_per_run("note on sizing", partial(host.log, note, logger.warning))
         _advise_on_new_client_ports(observed[host.name], brokers[host.name])
@@ -185,6 +187,19 @@ def describe_lowered_record_limit(observed: ObservedBroker, node: BrokerHost) ->
         "already holds one: if you have such records, first raise max.decompressed.message.bytes "
         "in kafka_config. Its default follows from kafka_heap and num.io.threads (see `strongbox "
         "help cves`)"
+    )
+
+
+def describe_new_flush(observed: ObservedBroker, node: BrokerHost) -> str:
+    """Return a warning if this run ends acknowledgements from memory; else an empty string."""
+    if not (observed.acks_from_memory and node.settings.has_group_commit):
+        return ""
+    return (
+        "this run has brokers flush a record to disk before they acknowledge it, unless its "
+        "replicas are in three racks. Each request then waits for the disk, and throughput can "
+        "fall by a fifth, or more on slow disks. The alternatives: declare three racks with "
+        "independent power in kafka_rack, or set kafka_allow_acks_from_memory = True, with which a "
+        "power cut loses acknowledged records (see `strongbox help outages`)"
     )
 
 

@@ -507,6 +507,12 @@ class KafkaSettings(KafkaNodeSettings):
         description="Weaker: permits kafka_min_insync_replicas = 1, so a record may be "
         "acknowledged while only one broker has it.",
     )
+    allow_acks_from_memory: bool = Field(
+        default=False,
+        json_schema_extra=WEAKER,
+        description="Weaker: a record is acknowledged before it is on disk even if its replicas "
+        "are not in three racks, so one power cut can lose it. See `strongbox help outages`.",
+    )
     allow_unsafe_restart: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
@@ -522,7 +528,8 @@ class KafkaSettings(KafkaNodeSettings):
     rack: Annotated[str, AfterValidator(validate_rack_name)] = Field(
         default="",
         description="Rack or availability zone of this broker (broker.rack). Set it on all brokers "
-        "or on none. A broker.rack in kafka_config overrides it. See `strongbox help scaling`.",
+        "or on none. Replicas in three racks acknowledge from memory, so racks must lose power "
+        "independently. A broker.rack in kafka_config overrides it. See `strongbox help scaling`.",
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=300,
@@ -739,6 +746,16 @@ class KafkaSettings(KafkaNodeSettings):
     def broker_rack(self) -> str:
         """The effective rack, from kafka_config or kafka_rack; empty if there is none."""
         return self.extra_properties.get("broker.rack", "")
+
+    @property
+    def has_group_commit(self) -> bool:
+        """Whether strongbox flushes records before they are acknowledged.
+
+        If kafka_config has Kafka do that, the broker needs none of the internals that strongbox
+        uses for it.
+        """
+        is_left_to_kafka = self.config.get("log.flush.interval.messages") == "1"
+        return not (self.allow_acks_from_memory or is_left_to_kafka)
 
     @property
     def effective_min_isr(self) -> int:

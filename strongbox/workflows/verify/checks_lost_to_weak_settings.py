@@ -26,6 +26,7 @@ SWITCHED_OFF: Mapping[str, tuple[str, ...]] = {
     "zookeeper_quorum_reverse_dns": ("wire.name", "service.faults"),
     # These concern availability, which no check covers.
     "evidence_allow_crashes": (),
+    "kafka_allow_acks_from_memory": (),
     "kafka_allow_acks_from_one_replica": (),
     "kafka_allow_unsafe_restart": (),
     # A listener that trusts another CA or an OIDC issuer still authenticates every client.

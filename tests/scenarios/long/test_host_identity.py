@@ -154,7 +154,7 @@ def test_original_works_after_a_reboot(cluster):
 
 def test_printed_fix_after_five_power_cuts(cluster):
     pins = _read_pins(cluster)
-    cluster.ssh(_HOST, "sync")  # Kafka acknowledges records before they are on disk
+    cluster.ssh(_HOST, "sync")  # for the audit log and the journal
     for _ in range(5):
         cluster.tool("cut", _HOST)
         cluster.tool("start", _HOST)

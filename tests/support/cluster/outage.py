@@ -15,9 +15,6 @@ _MESSAGES = 1000
 def all_at_once(cluster: Cluster, how: str, unlock: Callable[[], None]) -> None:
     """Send messages, take all hosts down, bring them back, and count the messages.
 
-    Kafka acknowledges records before they are on disk, so a simultaneous power cut could lose
-    them. The disks are therefore synced first.
-
     :param how: "reboot" or "power cut".
     :param unlock: called once all hosts are up.
     """
@@ -29,7 +26,7 @@ def all_at_once(cluster: Cluster, how: str, unlock: Callable[[], None]) -> None:
         cluster.everywhere("systemctl --no-block reboot")
         cluster.hang_up()
     else:
-        cluster.everywhere("sync")
+        cluster.everywhere("sync")  # for the audit log and the journal
         for host in cluster.hosts:
             cluster.tool("cut", host)
         sizes = (str(len(hosts)) for hosts in (cluster.zookeepers, cluster.brokers))

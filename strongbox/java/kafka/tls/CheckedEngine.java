@@ -21,7 +21,8 @@ import javax.net.ssl.SSLSession;
  * <p>A trust manager could not do this: it sees neither resumed sessions nor open connections.
  * Kafka uses an engine from one thread.
  *
- * <p>What it sends goes through a {@link RecordJoiner}.
+ * <p>What it sends goes through a {@link RecordJoiner}. An outgoing request may first have to wait
+ * for the {@link GroupCommit}.
  */
 final class CheckedEngine extends SSLEngine {
     /** Is told of each refusal, in the connection's network thread. */
@@ -39,6 +40,7 @@ final class CheckedEngine extends SSLEngine {
     private final RecordJoiner joiner;
     private final String listener;
     private final boolean isExternal;
+    private final boolean isOutgoing;
     private final List<X509Certificate> trusted;
     // The version of the list that the peer has passed; null until it has passed one.
     private RevokedCertificates passed;
@@ -47,6 +49,8 @@ final class CheckedEngine extends SSLEngine {
     private boolean isEstablished;
     private boolean hasResponded;
     private boolean isClosing;
+    // From a request's first bytes to its response's. Brokers send one request at a time.
+    private boolean isRequestUnderWay;
     private CertificatesInUse.Use use;
 
     CheckedEngine(
@@ -60,6 +64,7 @@ final class CheckedEngine extends SSLEngine {
         this.joiner = new RecordJoiner(delegate, joinsRecords);
         this.listener = listener;
         this.isExternal = isExternal;
+        this.isOutgoing = delegate.getUseClientMode();
         this.trusted = trusted;
     }
 
@@ -73,6 +78,9 @@ final class CheckedEngine extends SSLEngine {
         checkPeer();
         SSLEngineResult result = delegate.unwrap(source, targets, offset, length);
         checkAtEndOfHandshake(result, result.bytesProduced());
+        if (result.bytesProduced() > 0) {
+            isRequestUnderWay = false;
+        }
         return result;
     }
 
@@ -92,8 +100,12 @@ final class CheckedEngine extends SSLEngine {
             ByteBuffer[] sources, int offset, int length, ByteBuffer target) throws SSLException {
         if (!isClosing) { // a closing engine sends no application data
             checkPeer();
+            if (isOutgoing && isEstablished && !isRequestUnderWay) {
+                GroupCommit.awaitBeforeRequest();
+            }
         }
         SSLEngineResult result = joiner.wrap(sources, offset, length, target);
+        isRequestUnderWay |= result.bytesConsumed() > 0;
         checkAtEndOfHandshake(result, result.bytesConsumed());
         // Not at the handshake: a subject that the listener does not list gets no response, and so
         // takes no memory.

@@ -39,6 +39,7 @@ class ObservedBroker(ServiceState):
     :param dynamic_problem: why a broker that responds did not report them.
     :param ports: the configured port of each listener, by name.
     :param resources: the host's memory and cores; None if they are unknown.
+    :param acks_from_memory: whether it is configured to acknowledge any record before a flush.
 
     ``silent`` refers to the INTERNAL listener. ``has_data`` requires meta.properties in every log
     directory: one empty directory counts as the loss of all data, as its partitions are unknown.
@@ -56,6 +57,7 @@ class ObservedBroker(ServiceState):
     ports: Mapping[str, int] = field(default_factory=dict)
     resources: Resources | None = None
     cluster_id: str = ""
+    acks_from_memory: bool = False
 
 
 def probe_broker(
@@ -109,7 +111,14 @@ def probe_broker(
         record_limit=parse_record_limit(
             "\n".join([text, *read_file_lines(f"/etc/systemd/system/{unit}.service")])
         ),
+        acks_from_memory=is_acking_from_memory(config_lines),
     )
+
+
+def is_acking_from_memory(config_lines: list[str]) -> bool:
+    """Return whether a server.properties exists, and has neither strongbox's flush nor Kafka's."""
+    flushes = {"strongbox.group.commit=true", "log.flush.interval.messages=1"}
+    return bool(config_lines) and flushes.isdisjoint(config_lines)
 
 
 def parse_listener_ports(config_lines: list[str]) -> dict[str, int]:

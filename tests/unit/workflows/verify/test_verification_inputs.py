@@ -57,6 +57,7 @@ def test_every_security_weakening_setting_is_marked_as_such():
         "evidence_allow_crashes",
         "hardening_kdump_allowed",
         "hardening_kernel_unprotected",
+        "kafka_allow_acks_from_memory",
         "kafka_allow_acks_from_one_replica",
         "kafka_allow_unsafe_restart",
         "kafka_apache_classes",

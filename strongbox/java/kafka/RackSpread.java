@@ -1,0 +1,102 @@
+package strongbox;
+
+import com.yammer.metrics.core.Metric;
+import com.yammer.metrics.core.MetricName;
+import com.yammer.metrics.core.MetricsRegistryListener;
+import java.lang.reflect.Method;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicLong;
+import org.apache.kafka.common.Node;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.network.ListenerName;
+import org.apache.kafka.server.metrics.KafkaYammerMetrics;
+
+/**
+ * Knows the logs whose records may be acknowledged from memory: their replicas are in three racks,
+ * are not being reassigned, and at least two must have each record. A log that is new, or has a
+ * replica on a broker that this one has not seen since its start, is not among them.
+ */
+final class RackSpread implements MetricsRegistryListener {
+    private record Snapshot(Set<Object> logs, long createdLogs) {}
+
+    private static final int RACKS = 3;
+
+    private final KafkaLogs logs;
+    private final ListenerName listener;
+    private final Map<Object, String> rackByBroker = new HashMap<>();
+    private final AtomicLong createdLogs = new AtomicLong();
+    private volatile Snapshot snapshot = new Snapshot(Set.of(), -1);
+    private Object replicaManager;
+
+    RackSpread(KafkaLogs logs, String interBrokerListener) {
+        this.logs = logs;
+        listener = ListenerName.normalised(interBrokerListener);
+        KafkaYammerMetrics.defaultRegistry().addListener(this);
+    }
+
+    boolean covers(Object log) {
+        return snapshot.logs().contains(log);
+    }
+
+    /** Returns whether it covers every log, without visiting them. */
+    boolean coversAll() throws ReflectiveOperationException {
+        Snapshot last = snapshot;
+        return !last.logs().isEmpty()
+                && last.createdLogs() == createdLogs.get()
+                && last.logs().size() == logs.count();
+    }
+
+    /** Reads the replicas and racks again. Only one thread may call it. */
+    void refresh() throws ReflectiveOperationException {
+        long created = createdLogs.get();
+        if (replicaManager == null) {
+            replicaManager = KafkaLogs.findByGauge("ReplicaManager", "PartitionCount");
+        }
+        Object metadata = KafkaLogs.get(replicaManager, "metadataCache");
+        Method listBrokers = metadata.getClass().getMethod("getAliveBrokerNodes", ListenerName.class);
+        for (Object broker : KafkaLogs.toCollection(listBrokers.invoke(metadata, listener))) {
+            rackByBroker.put(((Node) broker).id(), ((Node) broker).rack());
+        }
+        Method findPartition = replicaManager.getClass().getMethod("onlinePartition", TopicPartition.class);
+        Set<Object> covered = new HashSet<>();
+        for (Object log : logs.list()) {
+            var partition =
+                    (scala.Option<?>) findPartition.invoke(replicaManager, KafkaLogs.get(log, "topicPartition"));
+            if (partition.isDefined() && readMinInSyncReplicas(log) > 1 && isSpread(partition.get())) {
+                covered.add(log);
+            }
+        }
+        snapshot = new Snapshot(covered, created);
+    }
+
+    private static int readMinInSyncReplicas(Object log) throws ReflectiveOperationException {
+        Object config = KafkaLogs.get(log, "config");
+        return config.getClass().getField("minInSyncReplicas").getInt(config);
+    }
+
+    private boolean isSpread(Object partition) throws ReflectiveOperationException {
+        Object assignment = KafkaLogs.get(partition, "assignmentState");
+        if (!assignment.getClass().getSimpleName().equals("SimpleAssignmentState")) {
+            return false;
+        }
+        Set<String> racks = new HashSet<>();
+        for (Object broker : KafkaLogs.toCollection(KafkaLogs.get(assignment, "replicas"))) {
+            racks.add(rackByBroker.get(broker));
+        }
+        racks.remove(null);
+        return racks.size() >= RACKS;
+    }
+
+    @Override
+    public void onMetricAdded(MetricName name, Metric metric) {
+        if (name.getName().equals("LogEndOffset")) { // each log has this gauge
+            createdLogs.incrementAndGet();
+        }
+    }
+
+    @Override
+    public void onMetricRemoved(MetricName name) {}
+}
