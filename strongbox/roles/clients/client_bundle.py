@@ -108,6 +108,17 @@ _OWNER = re.compile(r"User:\S+ of cluster [a-z0-9-]+(?: on [A-Z0-9]+)?")
 _PLACE = re.compile(rf"^ssl\.ca\.location=((?:[A-Za-z]:)?/.*)/{TRUSTSTORE}$", re.MULTILINE)
 _BOOTSTRAP = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9.-]+):[0-9]{1,5}")
 
+# Older clients have weaker defaults: Java's acks=1 before 3.0, and no batching before 4.0.
+_WRITE_SETTINGS = {"acks": "all", "enable.idempotence": "true", "linger.ms": "5"}
+# A request to a frozen broker is sent again after this time, by when its partitions have new
+# leaders: KRaft waits for 9 seconds, and ZooKeeper for 18.
+_REQUEST_TIMEOUT_MS = "20000"
+JAVA_WRITE_SETTINGS = _WRITE_SETTINGS | {
+    "batch.size": "65536",
+    "request.timeout.ms": _REQUEST_TIMEOUT_MS,
+}
+LIBRDKAFKA_WRITE_SETTINGS = _WRITE_SETTINGS | {"socket.timeout.ms": _REQUEST_TIMEOUT_MS}
+
 #: Returns extra files, given the bundle's previous folder, the folder in its paths, and its files.
 ExtraBundleFiles = Callable[[Path, str, Mapping[str, bytes]], Mapping[str, bytes]]
 
@@ -698,6 +709,7 @@ def _render_java_files(
     extra = {
         "send.buffer.bytes": "-1",
         "receive.buffer.bytes": "-1",
+        **JAVA_WRITE_SETTINGS,
         COMPRESSION: client.compression,
     }
     if client.login:
@@ -754,6 +766,7 @@ def _render_librdkafka_file(client: BundleClient, common: _CommonProperties) -> 
         "ssl.key.location": keystore,
         "ssl.endpoint.identification.algorithm": "https",
         **(login.librdkafka_sasl_properties(client.name, place) if login else {}),
+        **LIBRDKAFKA_WRITE_SETTINGS,
         COMPRESSION: client.compression,
     }
     title = f"# librdkafka from {since} (Python, Go, .NET, C): {common.title}"

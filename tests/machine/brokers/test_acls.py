@@ -206,7 +206,8 @@ def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
     start = TopicPartition("viewed", 0, 0)
 
     def is_written(config: dict[str, str]) -> bool:
-        producer, errors = Producer(config), []
+        # Without any topic to write to, an idempotent producer fails as it starts.
+        producer, errors = Producer(config | {"enable.idempotence": False}), []
         producer.produce("viewed", b"private", on_delivery=lambda error, _: errors.append(error))
         producer.flush(HANGS_S)
         assert not errors[0] or errors[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED

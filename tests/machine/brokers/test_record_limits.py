@@ -118,7 +118,7 @@ def test_record_over_the_decompressed_size_limit_is_rejected_and_the_broker_keep
 
     def send(codec: str, *values: bytes) -> list[int]:
         errors: list[int] = []
-        options = {"compression.type": codec, "message.max.bytes": 2 * RECORD_LIMIT, "acks": 1}
+        options = {"compression.type": codec, "message.max.bytes": 2 * RECORD_LIMIT}
         producer = Producer(admin_config | options)
         for value in values:
             producer.produce(
@@ -185,7 +185,7 @@ def test_a_snappy_batch_of_librdkafka_may_exceed_the_record_limit(
     broker: Running, admin_config: dict[str, str]
 ) -> None:
     """librdkafka sends a batch as one block, and zeros reach Snappy's maximum compression."""
-    options = {"compression.type": "snappy", "acks": 1, "linger.ms": 60_000}
+    options = {"compression.type": "snappy", "linger.ms": 60_000}
     sizes = dict.fromkeys(("message.max.bytes", "batch.size"), 2 * RECORD_LIMIT)
     errors: list[object] = []
     with temporary_topic(broker, AdminClient(admin_config), {}) as topic:

@@ -119,6 +119,23 @@ def test_properties_use_ssl_and_point_at_existing_store_files(tmp_path: Path) ->
             assert Path(location).is_absolute() and Path(location).is_file()
 
 
+@pytest.mark.parametrize(
+    ("name", "prefix", "timeout"),
+    [
+        ("client.properties", "", "request.timeout.ms"),
+        ("client-pkcs12.properties", "", "request.timeout.ms"),
+        ("client-spring.properties", "spring.kafka.properties.", "request.timeout.ms"),
+        ("librdkafka.properties", "", "socket.timeout.ms"),
+    ],
+)
+def test_producers_write_safely_and_give_up_on_a_frozen_broker(
+    tmp_path: Path, name: str, prefix: str, timeout: str
+) -> None:
+    values = properties(make(tmp_path).folder / name)
+    expected = {"acks": "all", "enable.idempotence": "true", "linger.ms": "5", timeout: "20000"}
+    assert {key: values.get(prefix + key) for key in expected} == expected
+
+
 def test_only_the_pkcs12_properties_contain_the_store_password(tmp_path: Path) -> None:
     files = contents(make(tmp_path).folder)
     password = files["password"]
