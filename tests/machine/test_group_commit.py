@@ -2,10 +2,10 @@
 
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
@@ -17,6 +17,8 @@ from tests.support.local.local_cluster import LocalCluster
 
 # The time in which a wrong acknowledgement would show.
 _WATCH_S = 0.5
+# A new topic waits for the disk until the broker has read its racks.
+_NEW_TOPIC_S = 10
 _NEVER = str(2**63 - 1)
 _TWO_IN_SYNC = {"min.insync.replicas": "2"}
 # The replicas and settings of each topic.
@@ -109,7 +111,7 @@ def test_replicas_in_three_racks_acknowledge_from_memory_and_are_flushed_later(r
         with racks.stalled_disk(racks.leader) as wait_for_flush:
             producer.produce("spread", b"order")
             wait_for_flush()
-            return producer.flush(_WATCH_S) == 0
+            return producer.flush(_NEW_TOPIC_S) == 0
 
     until(is_acknowledged_from_memory, "an acknowledgement without the disk")
 
@@ -120,8 +122,12 @@ def test_offset_commit_waits_for_the_disk(racks):
         def commit(offset):
             consumer.commit(offsets=[TopicPartition("single", 0, offset)], asynchronous=False)
 
-        consumer.committed([TopicPartition("single", 0)], WAIT_S)
-        commit(1)
+        def is_coordinator_ready():
+            with suppress(KafkaException):
+                commit(1)
+                return True
+
+        until(is_coordinator_ready, "the group's coordinator")
         with ThreadPoolExecutor() as pool:
             with racks.stalled_disk(racks.leader) as wait_for_flush:
                 committed = pool.submit(commit, 2)
