@@ -1,104 +1,143 @@
 """The clients of `bench.power_cut`, which runs them inside the lab's network.
 
-    python -m bench.acknowledged PROPERTIES STOP_FILE TOPIC...
+    python -m bench.acknowledged send PROPERTIES KIND...
+    python -m bench.acknowledged find-lost PROPERTIES
 
-Sends numbered records to each topic, with acks=all, until STOP_FILE exists. Then reads the topics
-from their beginning, and prints for each, as JSON, what was acknowledged but is missing.
+`send` writes numbers, as records, transactions or committed offsets. It prints a line once each
+kind is acknowledged and, when its input ends, the acknowledged numbers of each kind as JSON.
+`find-lost` reads that JSON, and prints the numbers that Kafka does not have.
 """
 
 from __future__ import annotations
 
+import itertools
 import json
+import os
 import sys
+import threading
 import time
-from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-from lab.load import MAX_SECONDS, READY_S, read_properties
+from lab.load import MAX_SECONDS, read_properties
 
-PARTITIONS, PER_SECOND = 12, 20
-
-
-class Sender:
-    """An idempotent producer that records when each record was acknowledged, and its errors."""
-
-    def __init__(self, client: dict[str, str], topic: str) -> None:
-        self.topic, self.sent = topic, 0
-        self.acknowledged: dict[int, float] = {}
-        self.errors: Counter[str] = Counter()
-        own = {"enable.idempotence": "true", "message.timeout.ms": str(MAX_SECONDS * 1000)}
-        own["log_level"] = "2"  # not a line for each attempt to connect
-        self.producer = Producer(client | own)
-
-    def send(self) -> None:
-        self.sent += 1
-        done = partial(self._done, self.sent)
-        try:
-            self.producer.poll(0)
-            self.producer.produce(
-                self.topic, str(self.sent), partition=self.sent % PARTITIONS, on_delivery=done
-            )
-        except KafkaException as error:
-            self.errors[error.args[0].name()] += 1
-        except SystemError:  # how the client reports a fatal error from within a callback
-            self.errors["_FATAL"] += 1
-
-    def _done(self, number: int, error: KafkaError | None, _record: object) -> None:
-        if error:
-            self.errors[error.name()] += 1
-        else:
-            self.acknowledged[number] = time.monotonic()
-
-    def outcome(self, stored: set[int]) -> dict[str, Any]:
-        lost = [at for number, at in self.acknowledged.items() if number not in stored]
-        times = sorted(self.acknowledged.values())
-        # The outage is the longest pause between acknowledgements, or follows the last one.
-        pauses = zip(times, [*times[1:], time.monotonic()], strict=True)
-        cut, _ = max(pauses, key=lambda pause: pause[1] - pause[0])
-        return {
-            "acknowledged": len(times),
-            "lost": len(lost),
-            "lost_s": round(cut - min(lost, default=cut), 1),
-            "resumed": times[-1] > cut,
-            "errors": self.errors,
-        }
+#: Each kind has a topic with this prefix. The offsets are those of its first partition.
+TOPIC_PREFIX, PARTITIONS = "cut-", 12
+_RECORDS_PER_SECOND = 200
+_PATIENCE_S = 300
+# After a restart, the end of a partition can lag until its followers have fetched.
+_SETTLE_S = 30
+_OFFSETS = TopicPartition(f"{TOPIC_PREFIX}offsets", 0)
+_Client = dict[str, str]
 
 
-def read_numbers(client: dict[str, str], topic: str) -> set[int]:
-    own = {"group.id": topic, "enable.auto.commit": "false", "enable.partition.eof": "true"}
-    consumer = Consumer(client | own)
-    consumer.assign([TopicPartition(topic, number, 0) for number in range(PARTITIONS)])
-    found: set[int] = set()
-    ended: set[int | None] = set()
-    while len(ended) < PARTITIONS:
-        record = consumer.poll(READY_S)
-        if record is None:
-            raise SystemExit(f"{topic} could not be read to its end")
-        if not (error := record.error()):
-            found.add(int(record.value() or 0))
-        elif error.code() == KafkaError._PARTITION_EOF:
-            ended.add(record.partition())
-    consumer.close()
-    return found
+def _count_from_now() -> Iterator[int]:
+    """Return numbers above those of any earlier run, for a limited time."""
+    deadline = time.monotonic() + MAX_SECONDS
+    numbers = itertools.count(time.time_ns() // 1000)
+    return itertools.takewhile(lambda _: time.monotonic() < deadline, numbers)
+
+
+def _send_records(client: _Client, acknowledge: Callable[[int], None]) -> None:
+    def note(number: int, error: KafkaError | None, _record: object) -> None:
+        if not error:
+            acknowledge(number)
+
+    producer = Producer(client)
+    for number in _count_from_now():
+        value, partition = f"{number:<1024}", number % PARTITIONS
+        producer.produce(f"{TOPIC_PREFIX}records", value, None, partition, partial(note, number))
+        time.sleep(1 / _RECORDS_PER_SECOND)
+        producer.poll(0)
+
+
+def _start_transactional_producer(client: _Client) -> Producer:
+    """Return the producer, once Kafka has ended the transaction of its predecessor."""
+    producer = Producer(client | {"transactional.id": "cut"})
+    producer.init_transactions(_PATIENCE_S)
+    return producer
+
+
+def _send_transactions(client: _Client, acknowledge: Callable[[int], None]) -> None:
+    producer = _start_transactional_producer(client)
+    for number in _count_from_now():
+        producer.begin_transaction()
+        producer.produce(f"{TOPIC_PREFIX}transactions", str(number), None, number % PARTITIONS)
+        producer.commit_transaction()
+        acknowledge(number)
+
+
+def _send_offsets(client: _Client, acknowledge: Callable[[int], None]) -> None:
+    consumer = Consumer(client | {"group.id": "cut"})
+    for number in _count_from_now():
+        with suppress(KafkaException):  # the coordinator is still loading
+            position = TopicPartition(_OFFSETS.topic, _OFFSETS.partition, number)
+            (result,) = consumer.commit(offsets=[position], asynchronous=False) or ()
+            if not result.error:
+                acknowledge(number)
+        time.sleep(0.02)
+
+
+SENDERS = {"records": _send_records, "transactions": _send_transactions, "offsets": _send_offsets}
+
+
+def _send(client: _Client, kinds: Sequence[str]) -> None:
+    acknowledged: dict[str, list[int]] = {kind: [] for kind in kinds}
+    for kind, numbers in acknowledged.items():
+        threading.Thread(target=SENDERS[kind], args=(client, numbers.append), daemon=True).start()
+    deadline = time.monotonic() + _PATIENCE_S
+    while not all(acknowledged.values()):
+        if time.monotonic() > deadline:
+            os._exit(1)
+        time.sleep(0.1)
+    print("sending", flush=True)
+    sys.stdin.read()
+    print(json.dumps({kind: [*numbers] for kind, numbers in acknowledged.items()}), flush=True)
+    os._exit(0)  # the clients would wait for the brokers
+
+
+def _find_lost(client: _Client, kind: str, numbers: Sequence[int]) -> list[int]:
+    settings = {"group.id": "cut", "enable.auto.commit": "false", "enable.partition.eof": "true"}
+    with closing(Consumer(client | settings)) as consumer:
+        if kind == "offsets":
+            committed = _read_committed_offset(consumer)
+            return [number for number in numbers if number > committed]
+        if kind == "transactions":
+            _start_transactional_producer(client)
+        consumer.assign([TopicPartition(TOPIC_PREFIX + kind, it, 0) for it in range(PARTITIONS)])
+        missing, ended = {*numbers}, set[int | None]()
+        while missing and (
+            record := consumer.poll(_SETTLE_S if len(ended) == PARTITIONS else _PATIENCE_S)
+        ):
+            if not (error := record.error()):
+                missing.discard(int(record.value() or 0))
+            elif error.code() == KafkaError._PARTITION_EOF:
+                ended.add(record.partition())
+        return sorted(missing)
+
+
+def _read_committed_offset(consumer: Consumer) -> int:
+    deadline = time.monotonic() + _PATIENCE_S
+    while time.monotonic() < deadline:
+        with suppress(KafkaException):  # the coordinator is still loading
+            (position,) = consumer.committed([_OFFSETS], _PATIENCE_S)
+            if not position.error:
+                return position.offset
+        time.sleep(1)
+    raise SystemExit("the committed offset could not be read")
 
 
 def main() -> None:
-    properties, stop, *topics = sys.argv[1:]
-    client = read_properties(Path(properties))
-    senders = [Sender(client, topic) for topic in topics]
-    deadline, is_sending = time.monotonic() + MAX_SECONDS, False
-    while not Path(stop).exists() and time.monotonic() < deadline:
-        for sender in senders:
-            sender.send()
-        if not is_sending and all(sender.acknowledged for sender in senders):
-            is_sending = True
-            print("sending", flush=True)
-        time.sleep(1 / PER_SECOND)
-    print(json.dumps({it.topic: it.outcome(read_numbers(client, it.topic)) for it in senders}))
+    command, properties, *kinds = sys.argv[1:]
+    client = read_properties(Path(properties)) | {"log_level": "2"}  # not each attempt to connect
+    if command == "send":
+        _send(client, kinds)
+    acknowledged = json.load(sys.stdin)
+    print(json.dumps({kind: _find_lost(client, kind, it) for kind, it in acknowledged.items()}))
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
-"""Measures the acknowledged records lost when all hosts lose power, and the periodic flush's cost.
+"""Cuts the power of all hosts under load, and counts what was acknowledged but is lost.
 
-python -m bench.power_cut [--controllers 0] [--rounds 5] [--records 20000]
+python -m bench.power_cut [--brokers 1] [--zookeeper 0] [--cuts 5] [--control 0]
 
-Creates a lab of guests: one broker, and one ZooKeeper server or, with --controllers 1, a KRaft
-controller. Compares a topic with strongbox's default to one with Kafka's, which leaves flushing to
-the kernel. Prints two Markdown tables.
+Creates a lab of guests with LUKS. Each has a broker, and a KRaft controller or, with --zookeeper 1,
+a ZooKeeper server. Clients with a bundle's settings write records, transactions and offsets, to
+topics whose segments roll every second. --control adds cuts with kafka_allow_acks_from_memory,
+which should lose some. Exits with 1 if the default loses any.
 """
 
 from __future__ import annotations
@@ -12,85 +13,105 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import tempfile
 import time
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 
-from bench.acknowledged import PARTITIONS
+from bench.acknowledged import PARTITIONS, SENDERS, TOPIC_PREFIX
 from bench.figures import options, table
-from bench.own_lab import OwnLab, measure_in_turns
-from lab import lifecycle
+from bench.own_lab import OwnLab, say
+from lab import lifecycle, network
 from lab.consoles import format_fingerprint_option
-from lab.state import PROJECT
+from lab.state import PROJECT, Lab
 
-BROKER, _CLIENT = "kafka1", "admin/librdkafka.properties"
-#: The options with which each topic is created.
-TOPICS = {"flushed": "", "unflushed": f"--config flush.ms={2**63 - 1}"}
-# Longer than the kernel keeps written data in memory, so that the whole window shows.
-_BEFORE_S, _AFTER_S = 70, 20
-
-
-def create_topics(own: OwnLab, suffix: str) -> list[str]:
-    for name, config in TOPICS.items():
-        create = f"topics --create --topic {name}-{suffix} --partitions {PARTITIONS} {config}"
-        own.ssh(BROKER, f"kafka-cli {create}")
-    return [f"{name}-{suffix}" for name in TOPICS]
+_LOAD_S = 4
+_DEPLOY = ("-m", "pyinfra", "-y", "inventories/lab.py")
+#: Numbers, by the kind of write that carried them.
+Numbers = dict[str, list[int]]
 
 
-def cut_power(own: OwnLab, topics: list[str]) -> list[tuple[object, ...]]:
-    """Cut all hosts' power under load, bring them back, and return a row for each topic."""
-    hosts = [host.name for host in own.lab.hosts()]
-    with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
-        stop, properties = Path(folder, "stop"), own.lab.clients / _CLIENT
-        clients = [sys.executable, "-m", "bench.acknowledged", str(properties), str(stop), *topics]
-        with subprocess.Popen(
-            [sys.executable, "-m", "lab", "exec", "--", *clients],
-            cwd=PROJECT, env=own.environment(), stdout=subprocess.PIPE, text=True,
-        ) as running:  # fmt: skip
-            assert running.stdout
-            try:
-                if not running.stdout.readline():
-                    raise SystemExit("the producers could not send")
-                time.sleep(_BEFORE_S)
-                [*pool.map(partial(own.run, "-m", "lab", "cut"), hosts)]
-                for host in hosts:
-                    own.run("-m", "lab", "start", host)
-                driver = lifecycle.driver(own.lab)
-                consoles = {host.name: driver.console(host) for host in own.lab.hosts()}
-                unlock = ("deploys/unlock.py", *format_fingerprint_option(consoles))
-                own.run("-m", "pyinfra", "-y", "inventories/lab.py", *unlock)
-                time.sleep(_AFTER_S)
-            finally:
-                stop.touch()
-            found = json.loads(running.stdout.read())
-    return [(topic, *outcome.values()) for topic, outcome in found.items()]
+def format_create_topic(kind: str) -> str:
+    """Return the shell command that creates the topic for a kind of write."""
+    topic = f"--topic {TOPIC_PREFIX}{kind} --partitions {PARTITIONS} --config segment.ms=1000"
+    return f"kafka-cli topics --create --if-not-exists {topic}"
 
 
-def throughput(own: OwnLab, topics: list[str], rounds: int, records: int) -> str:
-    def measure(topic: str) -> dict[str, float]:
-        own.ssh(BROKER, "sync")  # neither topic pays for what the other left in memory
-        output = own.run(
-            "-m", "lab", "exec", "--", sys.executable, "-m", "lab.load", "--topic", topic,
-            "--client", str(own.lab.clients / _CLIENT), "--partitions", str(PARTITIONS),
-            "--messages", str(records), "--size", "1024",
-        )  # fmt: skip
-        return {"messages/s (1 KiB, acks=all)": json.loads(output)["messages_per_second"]}
+def _build_client_command(lab: Lab, action: str) -> list[str]:
+    client = ("-m", "bench.acknowledged", action, str(lab.clients / "admin/librdkafka.properties"))
+    return [*network.inside_with_names(lab), sys.executable, *client]
 
-    measure(topics[0])  # Java compiles what runs often
-    return measure_in_turns("topic", topics, rounds, measure)
+
+def cut_under_load(
+    lab: Lab, kinds: Sequence[str], prepare: Callable[[], object] = lambda: None
+) -> Numbers:
+    """Cut the power of all hosts at once while clients write, and return what was acknowledged.
+
+    :param prepare: is called once they write.
+    """
+    with subprocess.Popen(
+        [*_build_client_command(lab, "send"), *kinds],
+        cwd=PROJECT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+    ) as clients:  # fmt: skip
+        assert clients.stdout
+        if not clients.stdout.readline():
+            raise RuntimeError("the clients could not write")
+        prepare()
+        time.sleep(_LOAD_S)
+        _on_all_hosts(lab, lifecycle.driver(lab).cut)
+        acknowledged: Numbers = json.loads(clients.communicate()[0])
+    return acknowledged
+
+
+def find_lost(lab: Lab, acknowledged: Numbers) -> Numbers:
+    command = _build_client_command(lab, "find-lost")
+    output = subprocess.check_output(
+        command, cwd=PROJECT, input=json.dumps(acknowledged), text=True
+    )
+    lost: Numbers = json.loads(output)
+    return lost
+
+
+def _on_all_hosts(lab: Lab, action: Callable[..., object]) -> None:
+    with ThreadPoolExecutor() as pool:
+        [*pool.map(action, lab.hosts())]
+
+
+def _restore_power(own: OwnLab) -> None:
+    _on_all_hosts(own.lab, partial(lifecycle.start, own.lab, say=lambda _: None))
+    driver = lifecycle.driver(own.lab)
+    consoles = {host.name: driver.console(host) for host in own.lab.hosts()}
+    own.run(*_DEPLOY, "deploys/unlock.py", *format_fingerprint_option(consoles))
+
+
+def _measure(own: OwnLab, cuts: int) -> tuple[list[str], int]:
+    """Return a cell for each kind of write, and the number of all lost ones."""
+    acknowledged: Numbers = {kind: [] for kind in SENDERS}
+    lost = {kind: set[int]() for kind in SENDERS}
+    for number in range(cuts):
+        for kind, numbers in cut_under_load(own.lab, [*SENDERS]).items():
+            acknowledged[kind] += numbers
+        _restore_power(own)
+        for kind, numbers in find_lost(own.lab, acknowledged).items():
+            lost[kind].update(numbers)
+        cells = [f"{len(lost[kind]):,} of {len(acknowledged[kind]):,}" for kind in SENDERS]
+        say(f"{time.strftime('%X')} cut {number + 1}, lost: {', '.join(cells)}")
+    return cells, sum(map(len, lost.values()))
 
 
 def main() -> None:
-    asked = options(__doc__, controllers=0, rounds=5, records=20_000)
-    own = OwnLab("powercut")
-    metadata = ["--controllers", "1"] if asked.controllers else ["--zookeepers", "1"]
-    with own.up("--driver", "uml", "--brokers", "1", *metadata):
-        topics = create_topics(own, "records")
-        heads = "topic", "acknowledged", "lost", "seconds lost", "producer resumed", "its errors"
-        print(table(heads, cut_power(own, topics)), flush=True)
-        print(throughput(own, topics, asked.rounds, asked.records))
+    asked = options(__doc__, brokers=1, zookeeper=0, cuts=5, control=0)
+    own, count = OwnLab("powercut"), str(asked.brokers)
+    metadata = "--shared-zookeepers" if asked.zookeeper else "--shared-controllers"
+    with own.up("--driver", "uml", "--brokers", count, metadata, count):
+        own.ssh("kafka1", " && ".join(map(format_create_topic, SENDERS)))
+        cells, lost = _measure(own, asked.cuts)
+        rows = [("Default", asked.cuts, *cells)]
+        if asked.control:
+            own.run(*_DEPLOY, "deploys/site.py", "--data", "kafka_allow_acks_from_memory=True")
+            rows.append(("From memory", asked.control, *_measure(own, asked.control)[0]))
+        print(table(("Brokers", "Cuts", *(f"Lost {kind}" for kind in SENDERS)), rows))
+    sys.exit(bool(lost))
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from bench import power_cut
 from lab import encrypted_message
 from lab.__main__ import write_key_policy
 from lab.state import READER, WRITER
@@ -177,8 +178,13 @@ def test_report(cluster, follow):
 
 def test_unlock_after_a_power_cut(cluster, follow):
     reboot, status, read_console, unlock, read_message = _REBOOT
-    cluster.ssh(HOST, "sync")  # Kafka acknowledges records before they are on disk
-    cluster.tool("cut", HOST)
+    cluster.ssh(HOST, power_cut.format_create_topic("records"))
+
+    def save_audit_log():  # whose last events a power cut may lose
+        cluster.ssh(HOST, "sync")
+        cluster.hang_up(HOST)
+
+    acknowledged = power_cut.cut_under_load(cluster.lab, ["records"], save_audit_log)
     follow(reboot)
     assert cluster.ssh(HOST, "ls -A /srv/strongbox") == ""
     # A manual start does nothing, as the unit requires its mount points.
@@ -200,6 +206,8 @@ def test_unlock_after_a_power_cut(cluster, follow):
     cluster.declare(kafka_client_port=None)
     assert cluster.ssh(HOST, _UNITS).split() == ["active"] * 2
     follow(read_message)
+    assert power_cut.find_lost(cluster.lab, acknowledged) == {"records": []}
+    cluster.ssh(HOST, "kafka-cli topics --delete --topic cut-records")
     at_rest.assert_no_key_was_recorded(cluster)
 
 
