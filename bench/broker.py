@@ -1,14 +1,16 @@
 """Measure the broker as strongbox deploys it, beside stock Kafka with TLS. Needs root.
 
-    python -m bench.broker [--only latency|distance|partitions] [--rounds 3] [--warm-up 120]
-                           [--rate MESSAGES] [--partitions COUNT ...] [--compare PROPERTY=VALUE ...]
+    python -m bench.broker [--only latency|distance|partitions|durability] [--rounds 3]
+                           [--warm-up 120] [--rate MESSAGES] [--partitions COUNT ...]
+                           [--compare PROPERTY=VALUE ...]
 
 Runs Kafka 4.4 without a lab, and writes up to 30 GB to /var/tmp. Each part starts its own brokers,
-with each leader on its own XFS volume, without LUKS.
+each on its own XFS volume, without LUKS.
 
 strongbox's brokers have its properties, classes, audit log and metrics. Stock brokers have the same
-JVM options, mTLS and ACLs, and Kafka's defaults for flushing and socket buffers. --compare adds
-strongbox brokers with that kafka_config. Clients are librdkafka, with acks=all and uncompressed
+JVM options, mTLS and ACLs, and Kafka's defaults for flushing and socket buffers. Except for
+durability, all acknowledge from memory. --compare adds strongbox brokers with that kafka_config.
+Clients are librdkafka, with acks=all and uncompressed
 JSON messages of 1 KiB, and one producer for every 200 partitions.
 
 Latency: --rate (1,000) messages a second to random partitions, from at least five producers that do
@@ -26,6 +28,12 @@ Partitions: --rate (500) messages a second to --partitions (10, 1,000 and 4,000)
 variants run at the same time. A round lasts 30 seconds and ends with a sync, as the kernel's
 writeback has that period. Disk writes are the volume's write requests. One more stock variant
 flushes every second.
+
+Durability: strongbox's default, and stock Kafka with log.flush.interval.messages=1, beside
+strongbox acknowledging from memory. Ten and --partitions (1,000) partitions with two replicas, and
+producers with a bundle's settings. A round has the latency at --rate (1,000), and two rates at full
+speed. librdkafka sends 200 messages at a time to each of ten partitions, or 2,000 at a time to
+random ones of many. Java keeps 2,000 messages to random partitions unacknowledged.
 
 CPU time is that of the brokers that hold the partitions, without their JIT compiler threads and
 without the kernel's writeback. Idle is the share of the whole machine. Except for latency, figures
@@ -59,7 +67,9 @@ from bench.delayed_loopback import enter_own_network, round_trip
 from bench.figures import format_ratio, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
+from strongbox.roles.clients.client_bundle import JAVA_WRITE_SETTINGS, LIBRDKAFKA_WRITE_SETTINGS
 from tests.support.local.local_cluster import LocalCluster
+from tests.support.local.software import jars
 
 _PARTITIONS_PER_TOPIC = 10
 # librdkafka visits all its partitions for each request, and would be the bottleneck.
@@ -69,6 +79,8 @@ _MIN_TIMED_PRODUCERS = 5
 _ROUND_S, _TIMEOUT_S = 30, 120
 # A turn's lead-in is not counted: the flush begins up to a second after the first message.
 _LEAD_IN_S, _TURN_S = 1, 15
+_DURABILITY_TURN_S = 4
+_LIBRDKAFKA_RATE, _JAVA_RATE = "librdkafka, messages/s", "Java, messages/s"
 # The JIT compiler optimises a method only after thousands of calls.
 _WARM_UP_RATE = 2000
 # The default messages per second. The second is lower, as its variants run at the same time.
@@ -90,6 +102,7 @@ class _Setup:
     name: str
     is_stock: bool
     properties: Mapping[str, str] = field(default_factory=dict)
+    is_durable: bool = False
 
 
 _STOCK = _Setup("Stock Kafka", is_stock=True)
@@ -109,17 +122,25 @@ _STOCK_WITH_FLUSH = _Setup(
     # Without the scheduler's interval, Kafka never looks at flush.ms.
     properties={"log.flush.interval.ms": "1000", "log.flush.scheduler.interval.ms": "1000"},
 )
+_FROM_MEMORY = _Setup("strongbox, from memory", is_stock=False)
+_DURABLE = _Setup("strongbox", is_stock=False, is_durable=True)
+_DURABLE_STOCK = _Setup(
+    "Stock, `flush.messages=1`",
+    is_stock=True,
+    properties={**_STOCK_WITH_BUFFERS.properties, "log.flush.interval.messages": "1"},
+)
 
 
 class _Variant:
-    """A leader on a volume of its own, its follower if it has one, and their topics."""
+    """A leader, its follower if it has one, and their topics."""
 
     def __init__(
         self, cluster: LocalCluster, folder: Path, number: int, setup: _Setup, replicas: int
     ) -> None:
         self.name, self._cluster = setup.name, cluster
         self._volume = folder / f"broker{number}"
-        _mount_volume(cluster, self._volume)
+        for broker_id in range(number, number + replicas):
+            _mount_volume(cluster, folder / f"broker{broker_id}")
         self.brokers = [
             cluster.start_broker(
                 broker_id,
@@ -127,6 +148,7 @@ class _Variant:
                 is_stock=setup.is_stock,
                 properties=setup.properties if setup.is_stock else {},
                 kafka_config={} if setup.is_stock else setup.properties,
+                kafka_allow_acks_from_memory=not setup.is_durable,
             )
             for broker_id in range(number, number + replicas)
         ]
@@ -145,6 +167,12 @@ class _Variant:
         names = [f"busy-{self.leader.id}-{number}" for number in numbers]
         self._cluster.create_topics(self.leader, names, _PARTITIONS_PER_TOPIC)
         self.topics += names
+
+    def create_wide_topic(self, partitions: int) -> str:
+        """Create one topic with this many replicated partitions, and return its name."""
+        name, config = f"wide-{self.leader.id}-{partitions}", {"min.insync.replicas": "2"}
+        self._cluster.create_topics(self.leader, [name], partitions, self.brokers[1:], config)
+        return name
 
     def sync_and_count_writes(self) -> int:
         subprocess.run(["sync", "--file-system", self._volume], check=True)
@@ -170,17 +198,23 @@ class _Sender:
     """Producers that are connected to the topics' leader."""
 
     def __init__(
-        self, variant: _Variant, topics: Sequence[str], min_producers: int = 1, **settings: object
+        self,
+        variant: _Variant,
+        topics: Sequence[str],
+        min_producers: int = 1,
+        width: int = _PARTITIONS_PER_TOPIC,
+        settings: Mapping[str, object] | None = None,
     ) -> None:
+        """:param width: the partitions of each topic."""
         self._errors: list[KafkaError] = []
         self._messages = itertools.cycle(make_orders())
-        self.partitions = [*itertools.product(topics, range(_PARTITIONS_PER_TOPIC))]
+        self.partitions = [*itertools.product(topics, range(width))]
         defaults = {
             "queue.buffering.max.kbytes": 32 << 10,  # as Java's producer
             "delivery.report.only.error": True,
             "on_delivery": self._note_error,
         }
-        config = variant.client | defaults | settings
+        config = variant.client | defaults | dict(settings or {})
         count = max(min_producers, math.ceil(len(self.partitions) / _PARTITIONS_PER_PRODUCER))
         self._producers = [Producer(config) for _ in range(count)]
         # Adjacent partitions share a producer, which then knows few topics.
@@ -217,13 +251,19 @@ class _Sender:
 class _TimedSender(_Sender):
     """Producers that send each message at once, and time it."""
 
-    def __init__(self, variant: _Variant, topics: Sequence[str]) -> None:
-        settings = {
+    def __init__(
+        self,
+        variant: _Variant,
+        topics: Sequence[str],
+        width: int = _PARTITIONS_PER_TOPIC,
+        settings: Mapping[str, object] | None = None,
+    ) -> None:
+        timed = {
             "linger.ms": 0,
             "socket.nagle.disable": True,
             "delivery.report.only.error": False,
         }
-        super().__init__(variant, topics, _MIN_TIMED_PRODUCERS, **settings)
+        super().__init__(variant, topics, _MIN_TIMED_PRODUCERS, width, timed | dict(settings or {}))
 
     def time_messages(self, rate: int, seconds: float) -> list[float]:
         """Send on a fixed schedule, whether or not earlier messages are acknowledged.
@@ -429,6 +469,75 @@ def _measure_partitions(variants: Sequence[_Variant], options: argparse.Namespac
     return _format_medians("Partitions", results, ["CPU, % of a core"])
 
 
+class _DurabilityCase:
+    """One variant's topic and producers, for one number of partitions."""
+
+    def __init__(self, variant: _Variant, partitions: int, rate: int) -> None:
+        self._variant, self._rate = variant, rate
+        self._is_wide = partitions != _PARTITIONS_PER_TOPIC
+        self._topic = variant.create_wide_topic(partitions) if self._is_wide else variant.replicated
+        settings = LIBRDKAFKA_WRITE_SETTINGS
+        self._timed = _TimedSender(variant, [self._topic], partitions, settings)
+        self._fast = _Sender(variant, [self._topic], width=partitions, settings=settings)
+
+    def measure(self) -> _Figures:
+        os.sync()  # no turn pays for an earlier one's writeback
+        latencies = self._timed.time_messages(self._rate, _DURABILITY_TURN_S)
+        figures = {f"{it}, ms": _percentile(latencies, _PERCENTILES[it]) for it in ("p50", "p99")}
+        figures[_LIBRDKAFKA_RATE] = self._measure_librdkafka()
+        os.sync()
+        figures[_JAVA_RATE] = self._measure_java()
+        say(f"{self._variant.name}: {[round(figure) for figure in figures.values()]}")
+        return figures
+
+    def _measure_librdkafka(self) -> float:
+        start, count = time.monotonic(), 0
+        while time.monotonic() - start < _DURABILITY_TURN_S:
+            if self._is_wide:
+                for topic, partition in random.choices(self._fast.partitions, k=2000):
+                    self._fast.send(topic, partition)
+                self._fast.finish()
+            else:
+                for topic, partition in self._fast.partitions:
+                    self._fast.send(topic, partition, 200)
+            count += 2000
+        self._fast.finish()
+        return count / (time.monotonic() - start)
+
+    def _measure_java(self) -> float:
+        client = self._variant.client
+        settings = JAVA_WRITE_SETTINGS | {
+            "bootstrap.servers": client["bootstrap.servers"], "security.protocol": "SSL",
+            "ssl.keystore.type": "PEM", "ssl.keystore.location": client["ssl.key.location"],
+            "ssl.truststore.type": "PEM", "ssl.truststore.location": client["ssl.ca.location"],
+        }  # fmt: skip
+        output = subprocess.check_output(
+            ["java", "-XX:+UseSerialGC", "-cp", f"{jars(KAFKA_4)}/*",
+             Path(__file__).with_name("SpreadRecords.java"), self._topic, str(_DURABILITY_TURN_S),
+             *map("=".join, settings.items())],
+            text=True,
+        )  # fmt: skip
+        return float(output.split()[-1])
+
+
+def _measure_durability(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
+    results: dict[str, list[dict[str, _Figures]]] = {}
+    rate = options.rate or _LATENCY_RATE
+    for partitions in (_PARTITIONS_PER_TOPIC, *(options.partitions or (1000,))):
+        say(f"durability: {partitions} partitions")
+        cases = [(it.name, _DurabilityCase(it, partitions, rate)) for it in variants]
+        # The warm-up goes to the first case, whose code the others use too.
+        end = time.monotonic() + (0 if results else options.warm_up)
+        while time.monotonic() < end:
+            for _, case in cases:
+                case.measure()
+        rounds = results[f"{partitions:,}"] = []
+        for _ in range(options.rounds):
+            rounds.append({name: case.measure() for name, case in cases})
+            cases.append(cases.pop(0))
+    return _format_medians("Partitions", results, [_LIBRDKAFKA_RATE, _JAVA_RATE], _FROM_MEMORY)
+
+
 def _percentile(values: Sequence[float], share: float) -> float:
     return sorted(values)[int(len(values) * share)]
 
@@ -457,19 +566,22 @@ def _format_latencies(results: Mapping[str, Mapping[str, Sequence[_Turn]]]) -> s
 
 
 def _format_medians(
-    title: str, results: Mapping[str, Sequence[Mapping[str, _Figures]]], compared: Sequence[str]
+    title: str,
+    results: Mapping[str, Sequence[Mapping[str, _Figures]]],
+    compared: Sequence[str],
+    baseline: _Setup = _STOCK,
 ) -> str:
-    """Format each figure's median, and for the *compared* columns its ratio to stock Kafka's."""
+    """Format each figure's median, and for the *compared* columns its ratio to *baseline*'s."""
     rows = []
     for label, rounds in results.items():
-        for name in sorted(rounds[0]):
-            is_baseline = name == _STOCK.name
+        for name in sorted(rounds[0], key=lambda name: (name != baseline.name, name)):
+            is_baseline = name == baseline.name
             cells = [(title, label if is_baseline else ""), ("Broker", name)]
             for column in rounds[0][name]:
                 value = statistics.median(figures[name][column] for figures in rounds)
                 cells.append((column, _format_figure(column, value)))
                 if column in compared:
-                    ratios = [one[name][column] / one[_STOCK.name][column] for one in rounds]
+                    ratios = [one[name][column] / one[baseline.name][column] for one in rounds]
                     cells.append(("Ratio", "" if is_baseline else format_ratio(ratios)))
             rows.append(cells)
     return table([head for head, _ in rows[0]], [[text for _, text in row] for row in rows])
@@ -488,6 +600,7 @@ _PARTS = {
     "latency": _Part(_measure_latency, (_STOCK, _STRONGBOX), replicas=2),
     "distance": _Part(_measure_distance, (_STOCK, _STOCK_WITH_BUFFERS, _STRONGBOX), replicas=2),
     "partitions": _Part(_measure_partitions, (_STOCK, _STOCK_WITH_FLUSH, _STRONGBOX), replicas=1),
+    "durability": _Part(_measure_durability, (_FROM_MEMORY, _DURABLE_STOCK, _DURABLE), replicas=2),
 }
 
 
