@@ -142,6 +142,8 @@ class Newcomer:
         )
         on_console = self.cluster.everywhere("ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
         roles = [(rf"{quorum} .*\[{controllers}\]", "")] if controllers else []
+        if controllers.count(",") == 2:  # the three hosts are brokers too
+            roles.append(("Racks of", ""))
         return self.type(
             self.new.replace("kafka1 kafka2 kafka3", hosts + option),
             [

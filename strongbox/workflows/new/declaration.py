@@ -80,6 +80,7 @@ class NewHost:
     other_addresses: Sequence[str] = ()
     resources: Resources | None = None
     uses_zookeeper: bool = False
+    rack: str = ""
 
     @property
     def _quorum(self) -> _Quorum:
@@ -269,6 +270,7 @@ def _render_host(host: NewHost, of_services: Mapping[str, object]) -> Iterator[s
         "common_hostname": host.hostname,
         "common_addresses": host.addresses,
         **of_services,
+        "kafka_rack": host.rack,
         "volumes_unencrypted": not host.disks,
         "hardening_kernel_unprotected": host.is_container,
     }

@@ -1,0 +1,55 @@
+"""Gets the brokers' racks for ``strongbox new``: from its options, or else on a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from strongbox.operator_io import prompts
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.printing import print_line
+from strongbox.operator_io.text import abbreviate, format_error_lines
+from strongbox.roles.kafka.rack_settings import validate_rack_name
+
+# Fewer brokers wait for the disk whatever their racks.
+_FEWEST_BROKERS_TO_ASK = 3
+
+
+def choose_racks(
+    brokers: Sequence[str], given: Mapping[str, str], *, can_ask: bool
+) -> Mapping[str, str]:
+    """Return the rack of every broker, or of none.
+
+    :param given: the values of --rack, by host.
+    """
+    if given or not can_ask or len(brokers) < _FEWEST_BROKERS_TO_ASK:
+        return _validate_options(brokers, given)
+    print_line(
+        "Brokers wait for the disk before they acknowledge a record, unless its replicas are in "
+        "three racks or zones that lose power independently."
+    )
+    while True:
+        question = f"Racks of {', '.join(brokers)}, in this order (Enter for none)"
+        answer = prompts.ask(question, "", show_default=False).replace(",", " ").split()
+        try:
+            return _parse_answer(brokers, answer)
+        except ValueError as error:
+            print_line(format_error_lines(str(error)), err=True)
+
+
+def _parse_answer(brokers: Sequence[str], racks: Sequence[str]) -> dict[str, str]:
+    if racks and len(racks) != len(brokers):
+        raise ValueError(f"there are {len(brokers)} brokers: name a rack for each, or none")
+    return dict(zip(brokers, map(validate_rack_name, racks), strict=False))
+
+
+def _validate_options(brokers: Sequence[str], racks: Mapping[str, str]) -> Mapping[str, str]:
+    if others := [host for host in racks if host not in brokers]:
+        raise OperatorError(f"--rack: no broker runs on {abbreviate(others)}: name only brokers")
+    if racks and (without := [host for host in brokers if host not in racks]):
+        raise OperatorError(
+            f"--rack is missing for {abbreviate(without)}: give it for every broker, or for none"
+        )
+    try:
+        return {host: validate_rack_name(rack) for host, rack in racks.items()}
+    except ValueError as error:
+        raise OperatorError(f"--rack: {error}") from None
