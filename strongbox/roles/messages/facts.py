@@ -13,7 +13,7 @@ from strongbox.roles.messages.host.plaintext_search import (
 )
 from strongbox.roles.messages.host.record_sampler import RecordSample, sample_records
 
-SAMPLE_LIMIT_S = 1800  # each record takes a JVM's start, and up to a minute
+SAMPLE_LIMIT_S = 1800  # with Kafka's tools, each record may take a minute
 
 
 def make_sample_probe(

@@ -5,22 +5,25 @@ from __future__ import annotations
 import random
 import re
 import subprocess
+from contextlib import suppress
 from typing import NamedTuple
 
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.any_server_query import (
     ServerConnection,
     fetch_cluster_metadata,
+    make_server_connect_function,
     query_any_server,
 )
 from strongbox.protocol.codec import ProtocolError
-from strongbox.protocol.partition_offsets import EARLIEST, LATEST, fetch_partition_offsets
+from strongbox.protocol.partition_offsets import EARLIEST, LATEST, Offsets, fetch_partition_offsets
+from strongbox.protocol.record_batches import fetch_batches
 
+#: The head of a sample that has no value, such as a tombstone.
 NULL = "strongbox-null"
 _HEAD_BYTES = 1000
 #: For Kafka Streams' internal topics in which one value can hold several messages.
 FRAMED_BYTES = 1 << 20
-_Offsets = dict[tuple[str, str], int]
 # Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host.
 # The formatter is configured by a file: 4.4 warns on standard output about the options for that,
 # and 3.9 lacks the newer ones.
@@ -43,47 +46,62 @@ def sample_records(
     :param topics: a regular expression for the topic names.
     :param most: the maximum number of partitions to sample.
     :param folder: the broker's temporary directory.
-    :param connection: to all brokers, which saves two starts of a JVM.
+    :param connection: to all brokers, which saves the start of a JVM for each record.
     """
-    # Kafka's tool waits for elections, and explains a failure.
-    first, last = (connection and _list_offsets(connection, topics)) or (
-        _read_offsets(folder, *it) for it in (("--time", "earliest"), ())
-    )
+    if connection:
+        with suppress(OSError, ProtocolError):
+            return _sample_from_leaders(connection, topics, most)
+    # Kafka's tools wait for elections, and explain a failure.
+    first, last = (_read_offsets(folder, *it) for it in (("--time", "earliest"), ()))
+    return [_read_record(folder, *it) for it in _choose_positions(first, last, topics, most)]
+
+
+def _choose_positions(
+    first: Offsets, last: Offsets, topics: str, most: int
+) -> list[tuple[str, int, int]]:
+    """Return a topic, partition and offset for each sample."""
     # Two offsets before the end, as the last may be a transaction marker instead of a message.
     starts = [
         (topic, partition, max(last[topic, partition] - 2, offset))
         for (topic, partition), offset in first.items()
         if re.fullmatch(topics, topic) and last.get((topic, partition), 0) > offset
     ]
-    return [_read_record(folder, *it) for it in random.sample(starts, min(most, len(starts)))]
+    return random.sample(starts, min(most, len(starts)))
 
 
-def _list_offsets(connection: ServerConnection, topics: str) -> tuple[_Offsets, _Offsets] | None:
-    """Return each partition's first and next offset; None unless every leader has answered."""
-    try:
-        metadata = query_any_server(connection, fetch_cluster_metadata)
-        wanted = [it for it in metadata.partitions if re.fullmatch(topics, it.topic)]
-        found = fetch_partition_offsets(connection, metadata, wanted, EARLIEST, LATEST)
-    except (OSError, ProtocolError):
-        return None
-    first, last = (
-        {(topic, str(number)): offset for (topic, number), offset in offsets.items()}
-        for offsets in found
-    )
-    return first, last
+def _sample_from_leaders(
+    connection: ServerConnection, topics: str, most: int
+) -> list[RecordSample]:
+    """:raises OSError, ProtocolError: unless every leader has answered."""
+    metadata = query_any_server(connection, fetch_cluster_metadata)
+    wanted = [it for it in metadata.partitions if re.fullmatch(topics, it.topic)]
+    first, last = fetch_partition_offsets(connection, metadata, wanted, EARLIEST, LATEST)
+    leaders = {(it.topic, it.number): metadata.brokers[it.leader] for it in wanted}
+    connect_to, samples = make_server_connect_function(connection), []
+    for topic, partition, start in _choose_positions(first, last, topics, most):
+        with connect_to(leaders[topic, partition]) as ask:
+            batches = fetch_batches(ask, topic, partition, start)
+            values = (value for it in batches for offset, value in it.values if offset >= start)
+            samples.append(_make_sample(topic, next(values, NULL.encode())))
+    return samples
 
 
-def _read_offsets(folder: str, *options: str) -> _Offsets:
+def _make_sample(topic: str, value: bytes) -> RecordSample:
+    limit = FRAMED_BYTES if topic.endswith(("-changelog", "-repartition")) else _HEAD_BYTES
+    return RecordSample(topic, value[:limit])
+
+
+def _read_offsets(folder: str, *options: str) -> Offsets:
     done = _run_kafka_cli(folder, "get-offsets", *options)
     # It also fails if there is no topic at all.
     if done.returncode and b"not match any topic-partitions" not in done.stderr:
         raise CallError(f"kafka-cli get-offsets failed: {_describe_failure(done)}")
     lines = re.findall(r"^(\S+):(\d+):(\d+)$", done.stdout.decode(errors="replace"), re.M)
-    return {(topic, partition): int(offset) for topic, partition, offset in lines}
+    return {(topic, int(partition)): int(offset) for topic, partition, offset in lines}
 
 
-def _read_record(folder: str, topic: str, partition: str, offset: int) -> RecordSample:
-    position = ["--topic", topic, "--partition", partition, "--offset", str(offset)]
+def _read_record(folder: str, topic: str, partition: int, offset: int) -> RecordSample:
+    position = ["--topic", topic, "--partition", str(partition), "--offset", str(offset)]
     limits = ["--max-messages", "1", "--timeout-ms", "60000"]
     formatter = ["--formatter-config", f"{folder}/printed"]
     done = _run_kafka_cli(folder, "console-consumer", *position, *limits, *formatter)
@@ -91,8 +109,7 @@ def _read_record(folder: str, topic: str, partition: str, offset: int) -> Record
         raise CallError(
             f"no record could be read from {topic}-{partition}: {_describe_failure(done)}"
         )
-    limit = FRAMED_BYTES if topic.endswith(("-changelog", "-repartition")) else _HEAD_BYTES
-    return RecordSample(topic, done.stdout[:limit])
+    return _make_sample(topic, done.stdout)
 
 
 def _run_kafka_cli(folder: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
