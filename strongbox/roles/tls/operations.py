@@ -301,7 +301,7 @@ def _report_store_changes(
                 else summarize_desired_certificate(decision.desired, get_renewal_reference_time())
             )
             show_diff(base, old, new)
-        if decision.writes_truststore:
+        if decision.is_truststore_outdated:
             store = decision.observed
             damaged = store.truststore and not store.trusted
             old = ["unreadable"] if damaged else summarize_truststore(store.trusted)
@@ -315,19 +315,20 @@ def _list_store_writes(
     chains: Mapping[str, Chain],
 ) -> Iterator[tuple[str, StringCommand]]:
     """Yield the path and command for each store's missing PKCS#12 password file, its truststore if
-    that is due, and its keystore if it has a new chain.
+    that is outdated, and its keystore if it has a new chain.
     """
     write = partial(_build_store_write_command, certificates)
     for base, decision in due.items():
         paths, convert = certificates.get_store_paths(base), None
+        is_password_new = bool(paths.password) and paths.password not in observed.files
         if paths.password:
             convert = partial(
                 keystores.truststore_import_command, certificates.java, paths.password
             )
-            if paths.password not in observed.files:
+            if is_password_new:
                 password = keystores.generate_store_password().encode()
                 yield paths.password, write(paths.password, password)
-        if decision.writes_truststore:
+        if decision.is_truststore_outdated or is_password_new:
             content = keystores.encode_truststore_for_upload(
                 certificates.get_store_type(base), decision.desired.trusted
             )

@@ -96,7 +96,7 @@ class StoreDecision:
 
     @property
     def writes_truststore(self) -> bool:
-        """Whether the truststore is written, with or without a new keystore."""
+        """Whether the truststore is written, or the keystore beside it."""
         return self.issue or self.is_truststore_outdated
 
     @property
