@@ -33,6 +33,7 @@ def inspect_java(java: str, modules: list[str], needs_keytool: bool) -> JavaStat
         done = subprocess.run(
             [
                 java,
+                "-Xint",  # compiling would only add a third to this short run
                 "-Xmx32m",
                 "-XX:+UseSerialGC",
                 "-XX:-UsePerfData",

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.common.host.key_access import Credentials, can_open
+from strongbox.roles.common.host.key_access import Credentials, list_openable
 from strongbox.roles.hardening import role as hardening_role
 from strongbox.system.distros import DISTROS
 from strongbox.wiring import get_host_context
@@ -46,7 +46,7 @@ def test_only_its_own_account_opens_a_key(here, tmp_path, owner):
         (root / path).chmod(int(mode, 8))
     for account in ("kafka", *FOLDERS):  # all three units have the service's group
         credentials = Credentials(IDS[account], IDS[account], [IDS["kafka"]], str(root))
-        assert can_open(credentials, "/keys/key.pem") == (account == owner)
+        assert bool(list_openable(credentials, ["/keys/key.pem"])) == (account == owner)
 
 
 @pytest.mark.parametrize("folder", FOLDERS.values())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 from dataclasses import dataclass
+from itertools import compress
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import CallError
@@ -50,8 +51,8 @@ def probe_key_access(forbidden: dict[str, list[str]]) -> dict[str, KeyAccess]:
         pid = int(read_unit_properties(name, "MainPID")["MainPID"] or 0)
         running = read_process_credentials(pid) if pid else None
         result[name] = KeyAccess(
-            [path for path in paths if can_open(listed, path)],
-            [path for path in paths if can_open(running, path)] if running else None,
+            list_openable(listed, paths),
+            list_openable(running, paths) if running else None,
             [path for path in paths if not Path(path).exists()],
         )
     return result
@@ -64,25 +65,33 @@ def read_process_credentials(pid: int) -> Credentials:
     return Credentials(int(status["Uid"][1]), int(status["Gid"][1]), groups, f"/proc/{pid}/root")
 
 
-def can_open(credentials: Credentials, path: str) -> bool:
-    """Return whether a process with these credentials can open a file for reading."""
+def list_openable(credentials: Credentials, paths: list[str]) -> list[str]:
+    """Return the files that a process with these credentials can open for reading."""
+    read_end, write_end = os.pipe()
     child = os.fork()
     if not child:
-        status = 2
+        status = 1
         try:
             if credentials.root:
                 os.chroot(credentials.root)
             os.setgroups(credentials.groups)
             os.setgid(credentials.gid)
             os.setuid(credentials.uid)
-            try:
-                os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-                status = 1
-            except (PermissionError, FileNotFoundError):
-                status = 0
+            os.write(write_end, bytes(map(_can_open, paths)))
+            status = 0
         finally:
             os._exit(status)  # the child must not reply too
-    status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    if status not in (0, 1):
-        raise CallError(f"could not try to open {path} as user {credentials.uid}: run again")
-    return bool(status)
+    os.close(write_end)
+    with os.fdopen(read_end, "rb") as pipe:
+        results = pipe.read()
+    if os.waitpid(child, 0)[1] or len(results) != len(paths):
+        raise CallError(f"could not try to open the keys as user {credentials.uid}: run again")
+    return list(compress(paths, results))
+
+
+def _can_open(path: str) -> bool:
+    try:
+        os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+    except (PermissionError, FileNotFoundError):
+        return False
+    return True
