@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
@@ -32,12 +32,14 @@ from strongbox.engine.fact_cache import (
     get_cached_or_query,
     register_prefetch_queries,
 )
+from strongbox.engine.facts import MissingPrerequisites
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.run_options import get_run_options, is_folder_outdated, mark_folder_outdated
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.pki.cluster_cas import load_cluster_cas
+from strongbox.roles.hardening.host.permissions_probe import find_wrong_permission_files
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
 from strongbox.roles.tls.keystore_diff import ObservedStore
@@ -47,6 +49,7 @@ from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
+from strongbox.services.host.java_switch_probe import inspect_java
 from strongbox.wiring.host_context import HostContext, get_host_context
 from strongbox.wiring.membership import Membership, select
 from strongbox.wiring.membership_evidence import classify_by_revocations
@@ -62,6 +65,9 @@ CONFIRM = "custody_stale_confirm"
 _PULL = "this folder is out of date: run `git pull`, or get the newest copy"
 _UNPROVEN = "{} may have settings that this folder lacks: see `strongbox help team`"
 _SHOWN_HOSTS = 3
+# The costly probes that only prepare changes. A verification inspects the files itself.
+_UNUSED_BY_CHECKS = (inspect_java, find_wrong_permission_files)
+_ListQueries = Callable[[HostContext], list[HostQuery[Any]]]
 
 
 class _Newer(Enum):
@@ -95,7 +101,8 @@ def require_current_folder(cluster: Cluster, prefetch_all: bool = False) -> None
     :param prefetch_all: also run the other probes of ``deploys/site.py`` in the same command.
     :raises OperationError: unless the operator has confirmed it on the command line.
     """
-    results = _compare_all_hosts(cluster, get_run_options().absent, prefetch_all)
+    list_queries = _list_site_queries if prefetch_all else _list_compared_queries
+    results = _compare_all_hosts(cluster, get_run_options().absent, list_queries)
     volumes = get_host_context(cluster, host.name).volumes
     harmless = _select_harmless()
     once_per_run(
@@ -150,7 +157,7 @@ def record_commit_of_renewal(cluster: Cluster) -> None:
     """Record the commit of a routine renewal that also applies settings, such as new SANs."""
     if is_folder_outdated() or not (clone := find_clone()):
         return
-    results = _compare_all_hosts(cluster, get_run_options().absent, False)
+    results = _compare_all_hosts(cluster, get_run_options().absent, _list_compared_queries)
     names = [
         result.name
         for result in results
@@ -167,7 +174,7 @@ def warn_of_stale_folder(cluster: Cluster, unreachable: Collection[str]) -> None
     A refusal would let root on one host prevent the report on all.
     """
     skipped = {*unreachable, *(name for name in cluster.nodes if not is_host_in_limit(name))}
-    if lines := _list_evidence(_compare_all_hosts(cluster, skipped, prefetch_all=True)):
+    if lines := _list_evidence(_compare_all_hosts(cluster, skipped, _list_verified_queries)):
         text = "\n    ".join([f"{_PULL}, before you act on any finding", *lines])
         once_per_run("stale folder warning", lambda: logger.warning(text))
 
@@ -256,14 +263,35 @@ def _list_evidence(results: list[_Comparison], ignored: Collection[_Newer] = ())
     )
 
 
+def _list_compared_queries(context: HostContext) -> list[HostQuery[Any]]:
+    volumes = [make_volumes_probe(context.volumes)] if context.volumes.luks_volumes else []
+    return [*volumes, make_keystores_probe(context.certificates)]
+
+
+def _list_site_queries(context: HostContext) -> list[HostQuery[Any]]:
+    return context.host_queries
+
+
+def _list_verified_queries(context: HostContext) -> list[HostQuery[Any]]:
+    return [
+        query
+        for query in context.host_queries
+        if query.fact is not MissingPrerequisites
+        and getattr(query.arguments.get("asked"), "function", None) not in _UNUSED_BY_CHECKS
+    ]
+
+
 def _compare_all_hosts(
-    cluster: Cluster, skipped: Collection[str], prefetch_all: bool
+    cluster: Cluster, skipped: Collection[str], list_queries: _ListQueries
 ) -> list[_Comparison]:
+    """:param list_queries: returns what to read in a host's first command."""
+
     def compare(name: str) -> _Comparison:
         return once_per_run(
             f"folder and {name}",
             lambda: _compare_host(
-                get_host_context(cluster, name), prefetch_all and is_host_in_limit(name)
+                get_host_context(cluster, name),
+                list_queries if is_host_in_limit(name) else _list_compared_queries,
             ),
         )
 
@@ -273,11 +301,10 @@ def _compare_all_hosts(
     return [*map(compare, names)]
 
 
-def _compare_host(context: HostContext, prefetch_all: bool) -> _Comparison:
+def _compare_host(context: HostContext, list_queries: _ListQueries) -> _Comparison:
     stores = make_keystores_probe(context.certificates)
-    volumes = [make_volumes_probe(context.volumes)] if context.volumes.luks_volumes else []
     with ctx_host.use(inventory.get_host(context.name)):
-        register_prefetch_queries(*(context.host_queries if prefetch_all else [*volumes, stores]))
+        register_prefetch_queries(*list_queries(context))
         if has_git := is_in_git(Path.cwd().resolve()):
             add_to_next_prefetch(make_commit_probe())
     result = replace(_compare_volumes(context.volumes, context.name), name=context.name)
