@@ -1,7 +1,7 @@
 """The routine commands on a large cluster, while messages flow and topics come and go.
 
 Three containers get 1,000 topics, 4,000 replicas each, 500 applications and 1,000 consumer groups.
-Every step first runs at a tenth of that, which bench/size.py compares with the full size.
+Every step first runs at a tenth of that.
 """
 
 import json
@@ -41,7 +41,7 @@ def declare(stage):
     }
     quotas = {name: {"producer_byte_rate": 1 << 20} for name in acls}
     declare_more(stage.cluster, access_topics=topics, access_acls=acls, access_quotas=quotas)
-    stage.run("run access -y", max_lines=60, label="run access, creating")
+    stage.run("run access -y", max_lines=60)
 
 
 def issue_bundles(stage):
@@ -84,7 +84,7 @@ def renew_hosts(stage):
     before = {cluster.served_certificate(it, 9094) for it in cluster.hosts}
     options = "--data rotate=leaf --data rotate_again_after_minutes=0"
     with stage.busy():
-        stage.run(f"run rotate-certs -y {options}", max_lines=50, label="run rotate-certs")
+        stage.run(f"run rotate-certs -y {options}", max_lines=50)
     assert before.isdisjoint(cluster.served_certificate(it, 9094) for it in cluster.hosts)
 
 
@@ -92,7 +92,7 @@ def restart(stage):
     cluster, before = stage.cluster, stage.cluster.pids()
     cluster.declare(kafka_heap=f"{1024 + stage.applications // 50}m")
     with stage.busy():
-        stage.run("run site -y", max_lines=45, label="run site, rolling restart")
+        stage.run("run site -y", max_lines=45)
         assert cluster.strongbox("status").startswith("lab: healthy\n")
     assert restarted_since(cluster, before) == {*cluster.brokers}
 
