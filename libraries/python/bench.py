@@ -3,6 +3,7 @@
 Run ``python bench.py`` with `aws-encryption-sdk` and `tink` installed; a missing library is
 skipped. It counts CPU time, so other load has little effect. All wrapping keys are local, so the
 latency of a key service is excluded, although Tink would call it for each message.
+The consumers read from librdkafka's mock broker, and only the application's thread is counted.
 """
 
 from __future__ import annotations
@@ -12,17 +13,21 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
-from strongbox_messages import Decryptor, Encryptor, signing_key
+from confluent_kafka import DeserializingConsumer, Producer, TopicPartition
+
+from strongbox_messages import DecryptingConsumer, Decryptor, Encryptor, signing_key
 from strongbox_messages.custody import age
 
 SIZES = (100, 1024)  # bytes
 ROUNDS, SECONDS = 8, 0.2
+RECORDS = 3000  # the mock broker keeps 5 MB of a partition
 
 Bench = tuple[str, Callable[[bytes], bytes], Callable[[bytes], bytes]]
 
 
-def ours() -> Bench:
+def make_writer_and_reader() -> tuple[Encryptor, Decryptor]:
     with tempfile.TemporaryDirectory() as folder:
         identity, key = Path(folder, "identity"), Path(folder, "key")
         properties = {
@@ -34,7 +39,11 @@ def ours() -> Bench:
             "strongbox.writer.key.file": str(key),
             "strongbox.writers.orders": f"payments:{signing_key.create(key)}",
         }
-        writer, reader = Encryptor(properties), Decryptor(properties)
+        return Encryptor(properties), Decryptor(properties)
+
+
+def ours() -> Bench:
+    writer, reader = make_writer_and_reader()
     return (
         "strongbox_messages",
         lambda value: writer.encrypt(value, "orders"),
@@ -122,6 +131,37 @@ def benches() -> Iterator[Bench]:
             print(f"left out: {error.name} is not installed")
 
 
+def poll_rate(consumer: Any) -> float:
+    """Return the records that a new consumer polls per second of this thread's CPU time."""
+    consumer.assign([TopicPartition("orders", 0, 0)])
+    consumer.poll(30)  # connects, and unwraps the key
+    start = time.thread_time()
+    for _ in range(RECORDS - 1):
+        if consumer.poll(30) is None:
+            raise SystemExit("the mock broker returned too few records")
+    used = time.thread_time() - start
+    consumer.close()
+    return (RECORDS - 1) / used
+
+
+def compare_consumers(size: int) -> None:
+    """Print the rate of `DecryptingConsumer`, and of a consumer that decrypts nothing."""
+    writer, reader = make_writer_and_reader()
+    producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})
+    (broker,) = producer.list_topics("orders", 30).brokers.values()
+    for _ in range(RECORDS):
+        producer.produce("orders", writer.encrypt(os.urandom(size), "orders"), partition=0)
+    producer.flush(30)
+    config = {"bootstrap.servers": f"{broker.host}:{broker.port}", "group.id": "bench"}
+    consumers: dict[str, Callable[[], object]] = {
+        "DecryptingConsumer": lambda: DecryptingConsumer(config, reader),
+        "DeserializingConsumer": lambda: DeserializingConsumer(config),
+    }
+    for name, make in consumers.items():
+        best = max(poll_rate(make()) for _ in range(ROUNDS))
+        print(f"poll    {size:5} B  {name:22}{best:9,.0f}/s")
+
+
 def main() -> None:
     found = list(benches())
     for size in SIZES:
@@ -137,6 +177,7 @@ def main() -> None:
                     f"{what} {size:5} B  {name:22}{a_second:9,.0f}/s, {first / a_second:5.1f} "
                     f"times as long, +{len(values[name]) - size} B"
                 )
+        compare_consumers(size)
 
 
 if __name__ == "__main__":

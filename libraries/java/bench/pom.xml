@@ -15,6 +15,11 @@
       <artifactId>kafka-strongbox-messages</artifactId>
     </dependency>
     <dependency>
+      <groupId>kafka-strongbox</groupId>
+      <artifactId>kafka-strongbox-messages-age</artifactId>
+      <version>${project.version}</version>
+    </dependency>
+    <dependency>
       <groupId>com.google.crypto.tink</groupId>
       <artifactId>tink</artifactId>
       <version>1.18.0</version>
