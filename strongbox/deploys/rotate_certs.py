@@ -12,14 +12,17 @@ Examples:
 """
 
 from collections.abc import Collection
+from contextlib import suppress
 from functools import partial
 
 from pyinfra import host
 
 from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.fact_cache import register_prefetch_queries
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.errors import OperatorError
 from strongbox.pki.host.revocation_entry import RevocationEntry
 from strongbox.roles.access.deploy import store_revoked_certificates
 from strongbox.roles.connect import deploy as connect
@@ -28,6 +31,7 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.settings import KafkaSettings
+from strongbox.roles.tls.clock_offset import LEAST_OFFSET
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.renewal_schedule import note_renewal_attempt
 from strongbox.roles.tls.revocation_plan import RevocationPlan
@@ -72,6 +76,7 @@ def rotate_certs() -> None:
     cluster = begin_deploy()
     note_renewal_attempt()
     context = get_host_context(cluster, host.name)
+    _prefetch_clock_and_services(context)
     hosts = build_rotation_hosts(cluster)
     is_routine_renewal = is_essential_run()  # see NEEDS
     if not all(map(is_host_in_limit, hosts.hosts)):
@@ -105,12 +110,18 @@ def rotate_certs() -> None:
     _check_revocations_are_enforced(context, hosts, revocations)
 
 
+def _prefetch_clock_and_services(context: HostContext) -> None:
+    probes = (it.service.lifecycle.make_probe(it.service_role_input) for it in context.services)
+    with suppress(OperatorError):  # the plan reports it, and a routine renewal leaves the host out
+        register_prefetch_queries(*probes, LEAST_OFFSET)
+
+
 def _rotate_while_serving(
     context: HostContext, hosts: RotationHosts, revoked: Collection[RevocationEntry]
 ) -> None:
     """Rotate in three steps, after each of which the services reload their stores.
 
-    A renewal takes the same steps, with no CA to add or drop. Only ZooKeeper may be restarted.
+    A renewal takes the first two, with no CA to add. Only ZooKeeper may be restarted.
     """
     plan = rotation.plan_cert_rotation(hosts)
     # ZooKeeper checks no revocations, so only a restart disconnects a revoked host.
@@ -127,7 +138,8 @@ def _rotate_while_serving(
     # Issue: replace keys and certificates, one host at a time.
     _issue_certificates(context, hosts, plan)
     # Drop: remove the old CAs from all truststores.
-    _update_truststores(context, hosts, plan, RotationStep.DROP)
+    if plan.may_write_in(RotationStep.DROP):
+        _update_truststores(context, hosts, plan, RotationStep.DROP)
 
     restart_request.restart_as_requested(context.ensemble, restarts_zookeeper)
     rotation.check_rotation_complete(hosts)

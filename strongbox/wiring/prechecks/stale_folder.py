@@ -34,6 +34,7 @@ from strongbox.engine.fact_cache import (
 )
 from strongbox.engine.facts import MissingPrerequisites
 from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.probes import ProbeFact
 from strongbox.engine.run_options import get_run_options, is_folder_outdated, mark_folder_outdated
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
@@ -277,7 +278,7 @@ def _list_verified_queries(context: HostContext) -> list[HostQuery[Any]]:
         query
         for query in context.host_queries
         if query.fact is not MissingPrerequisites
-        and getattr(query.arguments.get("asked"), "function", None) not in _UNUSED_BY_CHECKS
+        and not (query.fact is ProbeFact and query.call.function in _UNUSED_BY_CHECKS)
     ]
 
 

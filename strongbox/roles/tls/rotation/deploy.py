@@ -99,6 +99,11 @@ class RotationPlan:
     services: Mapping[RotationStep, Set[tuple[str, str]]] = field(default_factory=dict)
     #: The steps after which a CA advances to another stage.
     advances: Set[RotationStep] = frozenset()
+    is_rotating_ca: bool = False
+
+    def may_write_in(self, step: RotationStep) -> bool:
+        """Return whether a step may change a store. Only a CA rotation can outrun the forecast."""
+        return self.is_rotating_ca or bool(self.changes[step])
 
     def make_changed_stores_host_filter(
         self, step: RotationStep, unit: str = ""
@@ -442,7 +447,9 @@ def _list_changed_hosts(
         name for (name, _), decision in decisions.items() if decision.request
     }
     advances = {step for item in forecasts.values() for step in RotationStep if item.advances[step]}
-    return RotationPlan(announces, changes, writes, services, advances)
+    return RotationPlan(
+        announces, changes, writes, services, advances, _is_rotating_any_ca(rotation)
+    )
 
 
 def _collect_lost_ca_key_ids(rotation: RotationHosts, authorities: ClusterCas) -> set[str]:
@@ -621,6 +628,8 @@ def run_update_truststores_step(
     rotation: RotationHosts, plan: RotationPlan, step: RotationStep
 ) -> None:
     """Add new CAs to this host's truststores and drop retired ones, then wait for all hosts."""
+    if not plan.may_write_in(step):
+        return
     _write_stores_for_step(rotation, plan, step, f"truststores ({step})")
     barrier(
         name=f"wait for all hosts: truststores are written ({step})", label=f"truststores ({step})"

@@ -54,6 +54,9 @@ public final class Bench {
     public static void main(String[] arguments) throws Exception {
         Map<String, Library> libraries = new LinkedHashMap<>();
         libraries.put("strongbox", strongbox());
+        KafkaClasses classes = new KafkaClasses();
+        libraries.put(
+                "serializers and PlaintextGuard", new Library(classes::produce, classes::consume));
         libraries.put("Tink, envelope", tink());
         libraries.put("AWS Encryption SDK, cached keys", aws());
         System.out.printf(
