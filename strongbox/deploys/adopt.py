@@ -14,13 +14,10 @@ Examples:
 from pyinfra import host
 
 from strongbox.deploys import site
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.current_host import host_error, is_host_in_limit
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.operations import (
-    host_error,
-    is_host_in_limit,
-    once_per_run,
-    warn_of_destructive_change,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.controller import deploy as controller

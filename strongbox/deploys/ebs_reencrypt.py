@@ -13,8 +13,8 @@ from functools import partial
 
 from pyinfra import host
 
+from strongbox.engine.commands import Commands
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.operations import Commands
 from strongbox.roles.ebs.deploy import reencrypt_ebs_volumes
 from strongbox.roles.ebs.operations import BrokerControl
 from strongbox.roles.kafka.operations import KAFKA

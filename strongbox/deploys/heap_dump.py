@@ -13,8 +13,8 @@ from functools import partial
 
 from pyinfra import host
 
+from strongbox.engine.commands import Commands
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.operations import Commands
 from strongbox.roles.hardening import deploy as hardening
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.awaited_services import require_services_checked

@@ -16,8 +16,8 @@ from itertools import groupby
 from pyinfra import host
 
 from strongbox.deploys import unlock
+from strongbox.engine.commands import Commands
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.operations import Commands
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.kafka.operations import KAFKA
 from strongbox.roles.kafka.settings import KafkaSettings

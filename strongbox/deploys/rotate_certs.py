@@ -17,9 +17,10 @@ from functools import partial
 
 from pyinfra import host
 
+from strongbox.engine.current_host import host_error, is_host_in_limit
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.fact_cache import register_prefetch_queries
-from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError

@@ -12,9 +12,10 @@ from contextlib import suppress
 
 from pyinfra import host
 
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.fact_cache import add_to_next_prefetch
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_session import begin_read_only_run
 from strongbox.roles.common.background_tasks import make_tasks_probe
 from strongbox.roles.common.key_isolation import make_key_access_probe

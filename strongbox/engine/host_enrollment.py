@@ -23,6 +23,9 @@ from pyinfra.connectors.ssh import SSHConnector
 
 from strongbox.engine import console_fingerprints, ssh_channel
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import fail_operation, host_distro
 from strongbox.engine.host import disk_identity
 from strongbox.engine.host.identity_files import (
     IN_TPM,
@@ -49,13 +52,7 @@ from strongbox.engine.host_identity import (
     set_pin,
 )
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    fail_operation,
-    host_distro,
-    once_per_run,
-    report_change,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import SessionError, get_run_options
 from strongbox.engine.run_state import get_connection_state
 from strongbox.engine.ssh_frame import FramedCommand

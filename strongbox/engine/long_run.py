@@ -16,7 +16,7 @@ from pyinfra import logger
 from pyinfra.api.exceptions import ConnectError
 
 from strongbox.engine import run_session
-from strongbox.engine.operations import is_host_lock_lost
+from strongbox.engine.current_host import is_host_lock_lost
 from strongbox.engine.run_options import SessionError
 from strongbox.engine.run_state import get_connection_state, get_run_state
 from strongbox.engine.ssh_frame import FrameError

@@ -22,9 +22,10 @@ from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
 from strongbox.engine import host_enrollment, pyinfra_patches, ssh_channel
+from strongbox.engine.changes import warn_of_destructive_change
 from strongbox.engine.host.identity_files import ON_VOLUME, PINNED_MARKER
 from strongbox.engine.host_identity import HostIdentityError, allow_unlock_on_ssh_key, get_pin
-from strongbox.engine.operations import once_per_run, warn_of_destructive_change
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
 from strongbox.engine.run_state import get_connection_state, get_run_state
 from strongbox.engine.ssh.connector import StrongboxConnector, use_ssh_channel

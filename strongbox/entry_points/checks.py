@@ -18,7 +18,7 @@ from strongbox.compliance.check_types import (
     collect_checks_from_modules,
 )
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PlanError, plan_path_changes
-from strongbox.engine.operations import get_path_states
+from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.text import escape_unprintable
 
 Files = Sequence[ManagedDirectory | ManagedFile]

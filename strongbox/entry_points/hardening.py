@@ -15,17 +15,13 @@ from strongbox.compliance.check_types import (
     PassEvidence,
     RoleCheck,
 )
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_distro, host_error, require_fact
 from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import CallCommand, host_call
-from strongbox.engine.operations import (
-    Commands,
-    ensure_files_and_folders,
-    host_distro,
-    host_error,
-    report_change,
-    require_fact,
-)
 from strongbox.entry_points import checks
 from strongbox.entry_points.host.private_files import (
     FileScan,

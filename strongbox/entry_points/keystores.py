@@ -7,15 +7,14 @@ from functools import partial
 
 from pyinfra import host, state
 
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.fact_cache import query_fresh_before_change
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.engine.operations import (
-    ensure_files_and_folders,
+from strongbox.engine.package_operations import (
     ensure_packages_and_accounts,
-    host_error,
     make_accounts_query,
     require_available_packages,
-    require_fact,
 )
 from strongbox.entry_points import checks
 from strongbox.entry_points.service import list_group_warnings, observe_safe_folder

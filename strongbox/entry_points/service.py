@@ -6,9 +6,9 @@ from pathlib import PurePosixPath
 
 from pyinfra import host, state
 
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind
-from strongbox.engine.operations import host_error, require_fact
 from strongbox.entry_points.host.service_probe import (
     ObservedFolder,
     ObservedService,

@@ -22,15 +22,10 @@ from pyinfra.connectors.sshuserclient.client import get_ssh_config
 from pyinfra.context import ctx_host
 
 from strongbox.engine import host_enrollment, host_identity, pyinfra_patches
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_distro, host_error, is_host_lock_lost, require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
-from strongbox.engine.operations import (
-    Commands,
-    host_distro,
-    host_error,
-    is_host_lock_lost,
-    once_per_run,
-    require_fact,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import SessionError, get_run_options
 from strongbox.engine.run_session import lock_single_host, relock_after_reboot, report_downgrade
 from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state

@@ -11,7 +11,8 @@ from typing import Annotated, Any, ClassVar, Literal
 from pydantic import AfterValidator, BeforeValidator, Field
 from pyinfra import host, inventory, logger
 
-from strongbox.engine.operations import host_error, once_per_run
+from strongbox.engine.current_host import host_error
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.settings import RemotePath, RoleSettings
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.inventory.role_hosts import combine_role_hosts, drop_foreign_keys, load_role_host

@@ -9,13 +9,12 @@ from typing import Any
 from pyinfra import host, state
 
 from strongbox.compliance.check_types import Check, CheckResult, RoleCheck
+from strongbox.engine.current_host import host_error, is_host_in_limit
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.host_identity import allow_unlock_on_ssh_key
-from strongbox.engine.operations import (
-    ensure_files_and_folders,
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.package_operations import (
     ensure_packages_and_accounts,
-    host_error,
-    is_host_in_limit,
-    once_per_run,
     require_available_packages,
 )
 from strongbox.entry_points import checks

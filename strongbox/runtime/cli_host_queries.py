@@ -24,7 +24,7 @@ from pyinfra.context import ctx_config, ctx_state
 from strongbox.engine.call_format import HostCallError, NoResponseError
 from strongbox.engine.host_calls import RefusedHostError
 from strongbox.engine.host_identity import BY_UNLOCKING, HostIdentityError, prepare_pinned_hosts
-from strongbox.engine.operations import make_properties_probe
+from strongbox.engine.path_queries import make_properties_probe
 from strongbox.engine.run_session import tune_ssh_connection
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost, with_takeover_phase

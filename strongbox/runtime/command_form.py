@@ -15,7 +15,7 @@ import click
 import pyinfra
 from pyinfra import logger
 
-from strongbox.engine.operations import show_diff
+from strongbox.engine.changes import show_diff
 from strongbox.operator_io.suggested_commands import (
     STARTED_BY_STRONGBOX,
     TYPED_COMMAND,

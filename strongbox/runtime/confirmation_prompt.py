@@ -11,7 +11,7 @@ from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.engine import approval, pyinfra_patches
-from strongbox.engine.operations import fail_operation
+from strongbox.engine.current_host import fail_operation
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.confirmation import (
     ask_for_enter,

@@ -13,7 +13,8 @@ from strongbox.engine import run_options, run_session
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import get_path_states, once_per_run
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import get_path_states
 from strongbox.engine.run_options import is_essential_run
 from strongbox.engine.run_state import get_run_state
 from strongbox.inventory.cluster import Cluster

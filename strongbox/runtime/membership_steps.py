@@ -10,8 +10,10 @@ from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError, PyinfraError
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.next_steps import add_next_step, fail_at_end
-from strongbox.engine.operations import is_host_in_limit, once_per_run, warn_of_destructive_change
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip

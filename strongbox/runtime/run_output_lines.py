@@ -14,7 +14,7 @@ from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.host_list_abbreviation import collapse_host_ranges, sort_naturally
 
 if TYPE_CHECKING:
-    from strongbox.engine.operations import ChangeCounts
+    from strongbox.engine.changes import ChangeCounts
 
 #: Begins each line below a step's name.
 STEP_INDENT = "  "

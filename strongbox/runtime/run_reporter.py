@@ -31,7 +31,7 @@ from pyinfra_cli import prints
 
 from strongbox import version
 from strongbox.engine import approval, pyinfra_patches
-from strongbox.engine.operations import ChangeCounts, get_change_counts
+from strongbox.engine.changes import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
 from strongbox.engine.run_state import get_run_state
 from strongbox.operator_io.change import Change

@@ -8,7 +8,8 @@ from pyinfra import host, state
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Command, Commands, once_per_run
+from strongbox.engine.commands import Command, Commands
+from strongbox.engine.operations import once_per_run
 from strongbox.services.java_service import JavaServiceHost
 
 

@@ -18,9 +18,12 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import NEW_HOST, NoResponseError
+from strongbox.engine.changes import report_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import HostCall, advise_making_reachable, host_call
-from strongbox.engine.operations import Commands, _report_changes, is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.change import Change
@@ -237,5 +240,5 @@ def _confirm_changes(confirmations: Sequence[Confirmation]) -> Commands:
         return
     if state.is_executing:
         raise OperationError("\n".join(lines))
-    _report_changes([Change(line, depends_on_run=True) for line in lines])
+    report_changes([Change(line, depends_on_run=True) for line in lines])
     yield StringCommand(":")  # counts as drift

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 
+from strongbox.engine.commands import Commands
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands
 from strongbox.engine.run_options import get_run_options
 
 

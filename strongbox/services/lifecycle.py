@@ -39,7 +39,11 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import count_changes, report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_in_limit, read_cached_or_recheck, require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_uncached
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import (
     ManagedDirectory,
     ManagedFile,
@@ -48,17 +52,7 @@ from strongbox.engine.file_plan import (
     empty_volumes_error_message,
 )
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    barrier,
-    count_changes,
-    ensure_files_and_folders,
-    is_host_in_limit,
-    once_per_run,
-    read_cached_or_recheck,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.change import Change
 from strongbox.protocol.polling import poll

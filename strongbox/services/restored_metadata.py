@@ -21,18 +21,14 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_in_limit, require_fact
 from strongbox.engine.fact_cache import make_probe_query, query_uncached
 from strongbox.engine.file_plan import majority_size
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    barrier,
-    is_host_in_limit,
-    once_per_run,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.operator_io.change import Change
 from strongbox.services.host.metadata_logs import (
     MetadataCopy,

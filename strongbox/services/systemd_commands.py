@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from pyinfra.api.command import StringCommand
 
+from strongbox.engine.commands import Commands
 from strongbox.engine.host_calls import HostCall, host_call
-from strongbox.engine.operations import Commands
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.services.host.readiness import StartWait, wait_until_command_succeeds

@@ -15,9 +15,12 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.file_plan import ProcedurePhase
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, barrier, make_properties_probe, require_fact
+from strongbox.engine.operations import barrier
+from strongbox.engine.path_queries import make_properties_probe
 from strongbox.engine.run_state import get_run_state
 
 FILE = "/etc/strongbox/unfinished-step"

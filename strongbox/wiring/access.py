@@ -11,9 +11,9 @@ from pyinfra import host, inventory, logger
 
 from strongbox.engine import fact_cache
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_calls import host_call
-from strongbox.engine.operations import is_host_in_limit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.pki.trust_anchor import locate_anchor

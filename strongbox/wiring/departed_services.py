@@ -16,18 +16,13 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_in_limit, require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import (
-    Commands,
-    barrier,
-    get_path_states,
-    is_host_in_limit,
-    make_properties_probe,
-    once_per_run,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.operations import barrier, once_per_run
+from strongbox.engine.path_queries import get_path_states, make_properties_probe
 from strongbox.inventory.cluster import DeclaredHost
 from strongbox.operator_io.change import Change
 from strongbox.protocol.kafka_api import ObservedQuorum

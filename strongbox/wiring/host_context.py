@@ -10,15 +10,12 @@ from typing_extensions import override
 
 from strongbox.compliance.check_types import CheckResult
 from strongbox.compliance.cryptoperiods import Cryptoperiods
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import (
-    is_host_in_limit,
-    make_paths_probe,
-    make_prerequisites_query,
-    once_per_run,
-    require_available_packages,
-)
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.package_operations import make_prerequisites_query, require_available_packages
+from strongbox.engine.path_queries import make_paths_probe
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.ebs.aws_resource_types import VolumeRef
 from strongbox.roles.ebs.host_config import EbsHost, VolumeMount

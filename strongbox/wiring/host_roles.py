@@ -13,7 +13,7 @@ from pyinfra import host, logger
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import make_accounts_query
+from strongbox.engine.package_operations import make_accounts_query
 from strongbox.inventory.service_catalog import UNITS
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.audit.files import UNIT as AUDIT_UNIT

@@ -7,8 +7,9 @@ from collections.abc import Collection
 from pyinfra import host
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.operations import make_volume_state_probe, plan_or_refuse_volumes
 from strongbox.roles.volumes.plan import needs_unlocking

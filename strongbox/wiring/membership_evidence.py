@@ -13,7 +13,8 @@ from pyinfra.api.exceptions import PyinfraError
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import get_path_states, once_per_run
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import get_path_states
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError

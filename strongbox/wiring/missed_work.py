@@ -9,10 +9,12 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.custody.protocol import CustodyError
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, register_prefetch_queries
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, get_path_states, make_paths_probe, require_fact
+from strongbox.engine.path_queries import get_path_states, make_paths_probe
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report

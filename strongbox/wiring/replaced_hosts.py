@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from pyinfra import host
 
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import get_path_states, is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.volumes.operations import has_volume_with_data
 from strongbox.wiring.host_context import HostContext
 

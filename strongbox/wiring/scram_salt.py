@@ -12,8 +12,9 @@ from pyinfra import host, state
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.commands import Commands
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import trust_anchor

@@ -7,8 +7,8 @@ from contextlib import suppress
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
-from strongbox.engine.operations import require_fact
 from strongbox.roles.connect.host.group_members import WorkerMembers, probe_worker_members
 from strongbox.roles.connect.worker_access import worker_group_id
 from strongbox.roles.controller.operations import CONTROLLER

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
 DEPLOY = """
 from io import BytesIO
 from pyinfra.operations import files, server
-from strongbox.engine.operations import ensure_files_and_folders
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import ManagedFile
 
 if {how!r} == "file":

@@ -7,7 +7,8 @@ from functools import partial
 
 from pyinfra import host, state
 
-from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
+from strongbox.engine.current_host import host_error, is_host_in_limit
+from strongbox.engine.operations import once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.operations import (

@@ -15,15 +15,11 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.approval import list_texts_approved_for_host
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_changes, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import fail_operation, lock_holder_pid
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step, fail_at_end
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
-    fail_operation,
-    lock_holder_pid,
-    should_print_changes,
-)
 from strongbox.engine.run_options import (
     get_run_options,
     is_on_command_line,
@@ -118,7 +114,7 @@ def make_access_change_call(
 ) -> HostCall[None]:
     """Return the call with which a broker applies topics, ACLs and quotas.
 
-    :param holder: from `engine.operations.lock_holder_pid`; the call stops when that process ends.
+    :param holder: from `engine.current_host.lock_holder_pid`; the call stops when that process ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the time limit.
     :param approved: the texts of the destructive changes that it may make. None allows all.
     """
@@ -172,7 +168,7 @@ def sync_topics_acls_quotas(
     except OperationError:
         if not is_planned_before_site_has_run():
             raise
-        _report_changes([Change("the declared topics, ACLs and quotas", depends_on_run=True)])
+        report_changes([Change("the declared topics, ACLs and quotas", depends_on_run=True)])
         yield StringCommand(":")
         return
     if diff.refused:
@@ -181,7 +177,7 @@ def sync_topics_acls_quotas(
     if removed_acls and should_print_changes():
         logger.info(describe_how_to_keep_acls(removed_acls, declared))
     if diff.changes:
-        _report_changes(diff.pending)  # raises for a destructive one that was not approved
+        report_changes(diff.pending)  # raises for a destructive one that was not approved
     if should_print_changes():
         _log_diff(diff)
         _warn_of_undeclared_topic_settings(diff, wanted)
@@ -209,7 +205,7 @@ def _plan_access_of_new_cluster(wanted: DesiredAccess) -> Commands:
     if not changes:
         host.noop("no topic, ACL or quota is declared")
         return
-    _report_changes(changes)
+    report_changes(changes)
     yield StringCommand(":")
 
 
@@ -226,7 +222,7 @@ def add_missing_acls(question: ServerConnection, wanted: DesiredAccess) -> Comma
     if not changes:
         host.noop("the ACLs already exist")
         return
-    _report_changes(changes)
+    report_changes(changes)
     yield from change_access(question, wanted)
 
 

@@ -13,15 +13,12 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import fail_operation
 from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    fail_operation,
-    report_change,
-    should_print_changes,
-)
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection

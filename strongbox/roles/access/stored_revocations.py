@@ -17,10 +17,12 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import lock_holder_pid
 from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import fail_at_end
-from strongbox.engine.operations import Commands, _report_changes, lock_holder_pid
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
@@ -122,7 +124,7 @@ def _store(connection: ServerConnection, plan: RevocationPlan, desired: DesiredA
     if not changes:
         host.noop("Kafka has all revoked certificates")
         return
-    _report_changes(changes)
+    report_changes(changes)
     desired = replace(desired, lifted=desired.lifted | find_outdated_crl_parts(plan, stored))
     yield FunctionCommand(_apply, (connection, desired), {})
 

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import ManagedFile, PathKind
-from strongbox.engine.operations import (
-    ensure_files_and_folders,
-    get_path_states,
-    require_fact,
-    warn_of_destructive_change,
-)
+from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.audit.files import CONFIG, UNIT, AuditHost, render_audit_files
 from strongbox.roles.audit.host.retention_limits import probe_audit_limits

@@ -19,8 +19,8 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.compliance.log_growth import HEADROOM, estimate_daily_bytes
 from strongbox.engine import fact_cache
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import require_fact
 from strongbox.operator_io.secret_source import (
     SecretError,
     find_command_problem,

@@ -7,15 +7,13 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import fact_cache
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import read_cached_or_recheck
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import PathKind, plan_path_changes
-from strongbox.engine.operations import (
-    Commands,
-    get_path_states,
-    read_cached_or_recheck,
-    report_change,
-)
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.audit.files import UNIT, AuditHost, render_audit_files, unused_paths
 from strongbox.roles.audit.host.forwarder_status import is_forwarder_current
 from strongbox.services.systemd_commands import HELPER_START_TIMEOUT_S, start_unit_commands

@@ -11,8 +11,8 @@ from strongbox.compliance.check_types import (
     PassEvidence,
     define_check,
 )
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import require_fact
 from strongbox.roles.common.background_tasks import evaluate_tasks, make_tasks_probe
 from strongbox.roles.common.key_isolation import ForbiddenKeys, check_key_isolation
 from strongbox.roles.common.service_accounts import check_accounts, read_accounts

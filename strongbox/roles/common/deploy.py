@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from strongbox.engine.archive_operations import ensure_archive_installed
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.engine.operations import (
-    ensure_archive_installed,
-    ensure_files_and_folders,
-    ensure_packages_and_accounts,
-)
+from strongbox.engine.package_operations import ensure_packages_and_accounts
 from strongbox.system.archive_spec import Archive
 
 

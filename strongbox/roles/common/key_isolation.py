@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from strongbox.compliance.check_types import CheckResult, PassEvidence
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
-from strongbox.engine.operations import require_fact
 from strongbox.roles.common.host.key_access import KeyAccess, probe_key_access
 
 #: By account, the paths of the keystores and password files that it must not be able to read.

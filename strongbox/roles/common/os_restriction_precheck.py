@@ -9,8 +9,8 @@ from collections.abc import Iterable
 
 from pyinfra import logger
 
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
-from strongbox.engine.operations import host_error, require_fact
 from strongbox.roles.common.host.os_restrictions import HostRestrictions, probe_host_restrictions
 from strongbox.system.archive_spec import SOFTWARE
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from strongbox.engine.current_host import host_distro
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import host_distro
 from strongbox.engine.settings import CommonSettings
 from strongbox.system.archive_spec import Archive
 

@@ -8,8 +8,9 @@ from pyinfra import logger
 
 from strongbox.compliance.check_types import CheckResult, PassEvidence
 from strongbox.engine import service_accounts
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import make_accounts_query, require_fact, require_usable_accounts
+from strongbox.engine.package_operations import make_accounts_query, require_usable_accounts
 from strongbox.engine.service_accounts import Account
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import ensure_files_and_folders, is_host_in_limit
+from strongbox.engine.current_host import is_host_in_limit
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connect.operations import CONNECT, Workers
 from strongbox.services.lifecycle import OfHost

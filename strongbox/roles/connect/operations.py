@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from pyinfra import inventory
 
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.file_plan import NodeRefusal
 from strongbox.engine.host_calls import host_call
-from strongbox.engine.operations import require_fact
 from strongbox.roles.connect import restart_safety
 from strongbox.roles.connect.facts import make_other_workers_health_probe, make_worker_probe
 from strongbox.roles.connect.files import ConnectHost, expected_start_digests, render_worker_files

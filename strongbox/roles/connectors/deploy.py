@@ -8,7 +8,8 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
+from strongbox.engine.current_host import host_error, is_host_in_limit
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
 from strongbox.roles.connectors.mirror_starts import find_unsafe_mirror_starts

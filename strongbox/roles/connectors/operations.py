@@ -13,15 +13,11 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.approval import list_texts_approved_for_host
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change, report_changes, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import lock_holder_pid
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
-    lock_holder_pid,
-    report_change,
-    should_print_changes,
-)
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
@@ -237,7 +233,7 @@ def apply_connector_diff(
     if diff.undeclared and should_print_changes():
         logger.info(describe_how_to_keep_connectors(diff.undeclared))
     if diff.changes:
-        _report_changes(diff.pending)
+        report_changes(diff.pending)
     if should_print_changes():
         _log_kept_connectors(diff)
     if not diff.changes:

@@ -9,19 +9,18 @@ from pyinfra import host, logger
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.archive_operations import (
+    check_archive_before_upload,
+    install_archive_commands,
+)
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.fact_cache import make_probe_query
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import CallCommand, host_call
-from strongbox.engine.operations import (
-    Commands,
-    check_archive_before_upload,
-    get_path_states,
-    host_error,
-    install_archive_commands,
-    once_per_run,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.host.kafka_release_probes import (

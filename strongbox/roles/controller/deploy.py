@@ -8,8 +8,10 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.file_plan import NodeRefusal, majority_size
-from strongbox.engine.operations import Commands, barrier, is_host_in_limit
+from strongbox.engine.operations import barrier
 from strongbox.roles.controller import restart_safety
 from strongbox.roles.controller.host.controller_probes import ObservedController
 from strongbox.roles.controller.operations import (

@@ -10,10 +10,11 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change, should_print_changes
+from strongbox.engine.commands import Commands
 from strongbox.engine.file_plan import ManagedFile, NodeRefusal
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, report_change, should_print_changes
 from strongbox.operator_io.change import Change
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum

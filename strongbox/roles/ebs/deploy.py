@@ -7,7 +7,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import barrier, is_host_in_limit, once_per_run
+from strongbox.engine.current_host import is_host_in_limit
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import require_all_hosts
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.enlargement import check_can_enlarge

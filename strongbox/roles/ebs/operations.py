@@ -13,20 +13,19 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
-from strongbox.engine.host_calls import HostCall
-from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
+from strongbox.engine.changes import (
     count_changes,
-    ensure_files_and_folders,
-    ensure_packages_and_accounts,
-    host_error,
-    once_per_run,
     report_change,
-    require_fact,
+    report_changes,
     should_print_changes,
 )
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, require_fact
+from strongbox.engine.file_operations import ensure_files_and_folders
+from strongbox.engine.host_calls import HostCall
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.package_operations import ensure_packages_and_accounts
 from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
@@ -119,7 +118,7 @@ def ensure_ebs_kms_key(hosts: Hosts) -> Commands:
     if not plan.steps:
         host.noop(f"{plan.arn} is as declared")
         return
-    _report_changes([Change(f"{plan.alias}: {step.value}") for step in plan.steps])
+    report_changes([Change(f"{plan.alias}: {step.value}") for step in plan.steps])
     log = host.log
     yield _as_function_command(lambda: reconcile.reconcile_kms_key(aws, node, log))
 
@@ -293,7 +292,7 @@ def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
     if not due:
         host.noop("no volume has to be enlarged")
         return
-    _report_changes(changes)
+    report_changes(changes)
     for disk, size in due:
         yield _as_function_command(partial(enlarge_volume, aws, disk, size))
         _wait_for_size_on_host(aws, node, disk.id, size)
@@ -458,7 +457,7 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
         return
     is_tried = bool(now and now.old and now.old.is_attached and ReencryptionStep.DETACH in steps)
     planned = ([TRIAL] if is_tried else []) + [step.value for step in steps]
-    _report_changes([Change(f"volume {volume!r}: {text}") for text in planned])
+    report_changes([Change(f"volume {volume!r}: {text}") for text in planned])
     count_changes(restarts=ReencryptionStep.STOP in steps)
     if now and is_tried:
         if state.is_executing:

@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterable, Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import Command, ensure_files_and_folders, host_distro
+from strongbox.engine.commands import Command
+from strongbox.engine.current_host import host_distro
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.roles.hardening import heap_dump_destination
 from strongbox.roles.hardening.files import (
     HardenedHost,

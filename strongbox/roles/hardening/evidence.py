@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from strongbox.compliance.check_types import InspectionError, PassEvidence
+from strongbox.engine.current_host import host_distro, require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
-from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.facts import make_kernel_probe
 from strongbox.roles.hardening.files import NO_DUMPS

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 
 from pyinfra.api.command import StringCommand
 
+from strongbox.engine.current_host import host_distro
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.engine.operations import host_distro
 from strongbox.roles.hardening import plan
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.host import kernel_probe

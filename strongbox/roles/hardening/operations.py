@@ -9,25 +9,21 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change, report_changes, should_print_changes, show_diff
+from strongbox.engine.commands import Command, Commands
+from strongbox.engine.current_host import (
+    host_distro,
+    host_error,
+    read_cached_or_recheck,
+    require_fact,
+)
 from strongbox.engine.fact_cache import (
     get_cached_or_query,
     query_fresh_before_change,
 )
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedDirectory, PathKind
-from strongbox.engine.operations import (
-    Command,
-    Commands,
-    _report_changes,
-    get_path_states,
-    host_distro,
-    host_error,
-    read_cached_or_recheck,
-    report_change,
-    require_fact,
-    should_print_changes,
-    show_diff,
-)
+from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening import heap_dump_destination, plan
@@ -94,7 +90,7 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
         host.noop("kernel, swap and hibernation are as declared")
         return
     commands = [*_build_hardening_commands(observed, steps)]
-    _report_changes([Change(description) for description, _ in commands])
+    report_changes([Change(description) for description, _ in commands])
     if should_print_changes():
         for swap in observed.swaps:
             if swap.path in steps.swap_off and not plan.is_swap_encrypted(swap, observed):
@@ -177,7 +173,7 @@ def ensure_files_private(node: HardenedHost) -> Commands:
     if not paths:
         host.noop("file ownership and permissions are correct")
         return
-    _report_changes([Change(_describe_permission_fix(node, path)) for path in paths])
+    report_changes([Change(_describe_permission_fix(node, path)) for path in paths])
     for item in node.services:
         yield _build_make_private_command(item.unit, item.folders, item.state)
     yield _build_write_protect_command(node.software)

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
+from strongbox.engine.current_host import host_distro
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import host_distro
 from strongbox.roles.hardening.facts import make_kernel_probe, make_permissions_probe
 from strongbox.roles.hardening.files import (
     HardenedHost,

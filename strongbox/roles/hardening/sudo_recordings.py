@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 
 from strongbox.compliance.check_types import CheckResult
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
-from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.hardening.host.sudo_recordings_probe import Recordings, probe_sudo_recordings
 

@@ -8,9 +8,10 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.current_host import is_host_in_limit, require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
+from strongbox.engine.operations import once_per_run
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import config_precheck, restart_safety
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker

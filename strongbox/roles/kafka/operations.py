@@ -18,15 +18,11 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.approval import list_texts_approved_for_host
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change, report_changes, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
-    is_host_in_limit,
-    once_per_run,
-    report_change,
-    should_print_changes,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
@@ -506,7 +502,7 @@ def sync_scram_users(node: BrokerHost) -> Commands:
     if undeclared and should_print_changes():
         logger.info(scram_user_settings.describe_how_to_keep_users(undeclared))
     changes = _list_credential_changes(ScramDiff(to_set, diff.to_remove))
-    _report_changes(changes)
+    report_changes(changes)
     approved = list_texts_approved_for_host(changes)
     yield CallCommand(host_call(set_credentials, target, desired, approved))
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from strongbox.engine.current_host import host_distro
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import ensure_files_and_folders, host_distro
 from strongbox.roles.kafka.files import render_sudo_cli_wrapper
 
 

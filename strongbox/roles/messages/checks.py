@@ -9,8 +9,8 @@ from strongbox.compliance.check_types import (
     CheckResult,
     define_check,
 )
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import require_fact
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages.evidence import (
     evaluate_message_encryption,

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 
 from strongbox.compliance.check_types import CheckResult, InspectionError, PassEvidence
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages.facts import make_sample_probe

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from strongbox.engine.operations import ensure_archive_installed, ensure_files_and_folders
+from strongbox.engine.archive_operations import ensure_archive_installed
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.roles.metrics.files import (
     UNIT,
     MetricsHost,

@@ -9,19 +9,14 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine import fact_cache
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, read_cached_or_recheck, require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.engine.file_operations import is_planned_to_change
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import (
-    Commands,
-    _is_planned_to_change,
-    get_path_states,
-    host_error,
-    install_packages_command,
-    make_prerequisites_query,
-    read_cached_or_recheck,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.package_operations import install_packages_command, make_prerequisites_query
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.metrics.files import (
     PACKAGES,
     PATHS,
@@ -77,7 +72,7 @@ def ensure_exporter_running(node: MetricsHost) -> Commands:
         "the state of node_exporter",
         lambda exporter: not _is_enabled_and_current(exporter),
     )
-    if _is_enabled_and_current(state) and not _is_planned_to_change(_UNIT_FILE):
+    if _is_enabled_and_current(state) and not is_planned_to_change(_UNIT_FILE):
         host.noop(f"metrics are served on port {node.port}")
         return
     report_change(f"serve metrics on port {node.port}")

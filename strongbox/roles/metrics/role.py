@@ -10,7 +10,7 @@ from typing import Any
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import make_prerequisites_query, require_available_packages
+from strongbox.engine.package_operations import make_prerequisites_query, require_available_packages
 from strongbox.engine.settings import CommonSettings
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.pki import certificate_profiles

@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 from pyinfra import host, logger
 
-from strongbox.engine.operations import Commands, barrier
+from strongbox.engine.commands import Commands
+from strongbox.engine.operations import barrier
 from strongbox.roles.migration.facts import fetch_migration_state
 from strongbox.roles.migration.operations import (
     force_zookeeper_resync,

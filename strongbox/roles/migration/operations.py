@@ -9,8 +9,10 @@ from pyinfra import host, state
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.host_calls import CallCommand, host_call
-from strongbox.engine.operations import Commands, host_error, report_change, require_fact
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.protocol.polling import poll
 from strongbox.roles.migration.facts import fetch_migration_state

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, host_error, is_host_in_limit
+from strongbox.engine.current_host import host_error, is_host_in_limit
+from strongbox.engine.operations import barrier
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.moves.operations import (
     cancel_all_reassignments,

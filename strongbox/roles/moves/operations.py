@@ -13,15 +13,12 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import is_host_lock_lost
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.long_run import reconnect_if_lost
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    is_host_lock_lost,
-    report_change,
-    should_print_changes,
-)
 from strongbox.engine.run_options import SessionError
 from strongbox.operator_io.change import Change
 from strongbox.protocol.any_server_query import ServerConnection

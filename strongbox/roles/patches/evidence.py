@@ -8,8 +8,8 @@ from dataclasses import replace
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.engine.current_host import host_distro, require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import host_distro, require_fact
 from strongbox.roles.patches import pending_update_age
 from strongbox.roles.patches.facts import make_updates_probe
 from strongbox.roles.patches.host.pending_updates import PendingUpdates

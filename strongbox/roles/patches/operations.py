@@ -17,18 +17,13 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine import host_enrollment, run_session
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import count_changes, report_change, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_distro, require_fact
 from strongbox.engine.fact_cache import query_uncached
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import BY_UNLOCKING, HostIdentityError
-from strongbox.engine.operations import (
-    Commands,
-    count_changes,
-    host_distro,
-    once_per_run,
-    report_change,
-    require_fact,
-    should_print_changes,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.patches.facts import make_updates_probe
 from strongbox.roles.patches.host.pending_updates import PendingUpdates

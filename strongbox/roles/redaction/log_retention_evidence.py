@@ -13,8 +13,8 @@ from pyinfra import logger
 from strongbox.compliance.check_types import CheckResult, PassEvidence
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.compliance.log_growth import HEADROOM, estimate_daily_bytes
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
-from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.redaction.host.log_retention_probe import LogHistory, probe_log_retention
 from strongbox.roles.redaction.settings import RedactionSettings

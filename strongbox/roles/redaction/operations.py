@@ -8,15 +8,12 @@ from pyinfra import host, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import (
-    Commands,
-    get_path_states,
-    host_error,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.redaction.host.class_digests import probe_class_digests
 from strongbox.roles.redaction.redactor_sources import Redactor
 

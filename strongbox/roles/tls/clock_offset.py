@@ -11,9 +11,9 @@ from pyinfra.facts.server import Date
 from typing_extensions import override
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_call_query
 from strongbox.engine.host_calls import host_call
-from strongbox.engine.operations import require_fact
 from strongbox.engine.probes import Probe
 from strongbox.roles.tls.host.clock_probe import ClockReading, read_clock
 

@@ -12,13 +12,10 @@ from pyinfra import host, state
 from pyinfra.api.command import FileUploadCommand, FunctionCommand, StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import fail_operation, host_error
 from strongbox.engine.host_calls import CallCommand, host_call
-from strongbox.engine.operations import (
-    Commands,
-    fail_operation,
-    host_error,
-    once_per_run,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.pki import external_ca, external_csr_signer, keystores, trusted_csrs
 from strongbox.pki.certificate_profiles import LeafSpec
 from strongbox.pki.csr_validation import UndeclaredCsrError, encode_declared_csr

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from pyinfra.api.operation import operation
 
-from strongbox.engine.operations import Commands
+from strongbox.engine.commands import Commands
 from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import cluster_cas

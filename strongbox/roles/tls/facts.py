@@ -18,6 +18,7 @@ from pyinfra import inventory
 from typing_extensions import override
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import (
     HostQuery,
     make_call_query,
@@ -26,7 +27,6 @@ from strongbox.engine.fact_cache import (
 )
 from strongbox.engine.file_plan import PathState
 from strongbox.engine.host_calls import HostCall, host_call
-from strongbox.engine.operations import require_fact
 from strongbox.engine.probes import Probe
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.pki import keystores

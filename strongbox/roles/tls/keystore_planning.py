@@ -12,8 +12,9 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from pyinfra import logger
 
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.operations import once_per_run, require_fact
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import cluster_cas, issued_client_certs, trusted_csrs

@@ -18,9 +18,12 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
 from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.file_commands import write_file_command
 from strongbox.engine.file_plan import ManagedFile
-from strongbox.engine.operations import Commands, once_per_run, report_change, write_file_command
+from strongbox.engine.operations import once_per_run
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.keystore_probe import MISSED_RENEWALS

@@ -10,22 +10,18 @@ from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change, should_print_changes, show_diff
+from strongbox.engine.commands import Command, Commands
+from strongbox.engine.current_host import fail_operation, host_error
 from strongbox.engine.facts import quote_shell_words
-from strongbox.engine.file_plan import ManagedFile, PathKind
-from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Command,
-    Commands,
-    fail_operation,
-    host_error,
+from strongbox.engine.file_commands import (
     merge_file_writes,
-    once_per_run,
-    report_change,
     set_owner_and_mode_command,
-    should_print_changes,
-    show_diff,
     write_file_command,
 )
+from strongbox.engine.file_plan import ManagedFile, PathKind
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import once_per_run
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import cluster_cas, external_ca, keystores

@@ -13,16 +13,12 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import fail_operation, is_host_in_limit
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    barrier,
-    fail_operation,
-    is_host_in_limit,
-    once_per_run,
-    report_change,
-)
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.roles.tls.host.revocation_file import (
     RESTORE_DEPLOYS,
     begin_restore,

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import gevent
 
 from strongbox.compliance.check_types import CheckResult, define_check
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, query_uncached
-from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.polling import poll
 from strongbox.roles.tls.facts import make_keystores_probe

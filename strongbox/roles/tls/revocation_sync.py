@@ -14,16 +14,13 @@ from pyinfra.api.exceptions import OperationError, PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import fail_operation, is_host_in_limit
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    fail_operation,
-    is_host_in_limit,
-    once_per_run,
-    report_change,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import is_essential_run, is_folder_outdated
 from strongbox.operator_io.git import GitError, find_work_tree, run_git
 from strongbox.pki import revoked_certificates

@@ -13,16 +13,13 @@ from pyinfra import host, logger, state
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, is_host_in_limit
+from strongbox.engine.file_commands import write_file_command
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    host_error,
-    is_host_in_limit,
-    once_per_run,
-    report_change,
-    write_file_command,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.operator_io.errors import OperatorError
 from strongbox.pki import anchor_conversions
 from strongbox.pki.ca_directory import CaDirectory

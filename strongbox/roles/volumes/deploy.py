@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pyinfra import host, inventory
 
 from strongbox.engine import host_enrollment
-from strongbox.engine.operations import ensure_files_and_folders
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.roles.volumes import files
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.names import MAIN

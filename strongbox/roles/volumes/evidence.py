@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from strongbox.compliance.check_types import CheckResult, PassEvidence
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.probe_helpers import read_file_lines
-from strongbox.engine.operations import require_fact
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.volume_status_probe import EBS_VERIFIED_FILE
 from strongbox.roles.volumes.keys.operations import find_header_deviations, observe_luks_headers

@@ -12,13 +12,11 @@ from pathlib import Path, PurePosixPath
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind
-from strongbox.engine.operations import (
-    Commands,
-    ensure_files_and_folders,
-    get_path_states,
-    report_change,
-)
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.volumes.files import VolumesHost
 
 _SCRIPT = "/usr/local/libexec/strongbox/locked"

@@ -16,21 +16,14 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_change, report_changes, should_print_changes, show_diff
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, read_cached_or_recheck, require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_fresh_before_change
+from strongbox.engine.file_operations import _predict_path
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_calls import host_call
-from strongbox.engine.operations import (
-    Commands,
-    _predict_path,
-    _report_changes,
-    host_error,
-    once_per_run,
-    read_cached_or_recheck,
-    report_change,
-    require_fact,
-    should_print_changes,
-    show_diff,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import is_urgent_run
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
@@ -404,7 +397,7 @@ def ensure_volumes_mounted(
         return
 
     # 2. Report.
-    _report_changes(_list_volume_changes(mount_plan, will_headers_change))
+    report_changes(_list_volume_changes(mount_plan, will_headers_change))
     _log_planned_changes(mount_plan)
     if not state.is_executing:
         _predict_new_mount_points(mount_plan)

@@ -9,8 +9,9 @@ from __future__ import annotations
 from pyinfra import host, logger
 
 from strongbox.custody.protocol import CustodyError
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error
 from strongbox.engine.host_calls import HostCall, host_call
-from strongbox.engine.operations import Commands, host_error
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes import plan
 from strongbox.roles.volumes.files import VolumesHost

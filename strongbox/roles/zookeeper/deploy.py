@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.file_plan import NodeRefusal
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.roles.zookeeper import restart_safety, unsafe_changes
 from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
 from strongbox.roles.zookeeper.operations import (

@@ -8,8 +8,9 @@ from pyinfra import host, logger
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.commands import Commands
 from strongbox.engine.fact_cache import clear_fact_cache
-from strongbox.engine.operations import Commands, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.roles.zookeeper.files import ZookeeperHost
 from strongbox.roles.zookeeper.operations import ZOOKEEPER, Ensemble, list_skipped_servers
 from strongbox.services.lifecycle import loop_with_barriers, restart_if_outdated

@@ -9,8 +9,9 @@ from typing import TypeVar
 from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import HostQuery, add_to_next_prefetch
-from strongbox.engine.operations import make_properties_probe, require_fact
+from strongbox.engine.path_queries import make_properties_probe
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
 from strongbox.roles.migration.facts import fetch_migration_state

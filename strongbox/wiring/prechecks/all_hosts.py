@@ -9,7 +9,8 @@ from pyinfra import host, inventory
 from pyinfra.api.exceptions import OperationError
 from pyinfra.context import ctx_host
 
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.current_host import is_host_in_limit
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skipped_hosts import format_skip_advice

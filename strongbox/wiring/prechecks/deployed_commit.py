@@ -21,11 +21,13 @@ from pyinfra import logger, state
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_lock_lost
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import is_host_lock_lost, make_properties_probe, once_per_run
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import make_properties_probe
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.run_session import hosts_changed_by_operation
 from strongbox.operator_io.git import GitError, find_work_tree, run_git

@@ -11,9 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import CallCommand, host_call
-from strongbox.engine.operations import Commands, barrier, get_path_states, report_change
+from strongbox.engine.operations import barrier
+from strongbox.engine.path_queries import get_path_states
 from strongbox.engine.run_options import get_run_options
 from strongbox.roles.common.host.os_feature_trials import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics

@@ -17,21 +17,17 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 from pyinfra.context import ctx_host
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, is_host_in_limit, require_fact
 from strongbox.engine.fact_cache import (
     HostQuery,
     get_cached_or_query,
     make_probe_query,
     query_uncached,
 )
-from strongbox.engine.operations import (
-    Commands,
-    host_error,
-    is_host_in_limit,
-    make_prerequisites_query,
-    once_per_run,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.package_operations import make_prerequisites_query
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.roles.controller.files import STORE as CONTROLLER
 from strongbox.services import hybrid_key_exchange_lockouts

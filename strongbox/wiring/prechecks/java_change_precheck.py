@@ -9,19 +9,16 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, require_fact
 from strongbox.engine.fact_cache import (
     HostQuery,
     get_cached_or_query,
     make_probe_query,
     query_uncached,
 )
-from strongbox.engine.operations import (
-    Commands,
-    host_error,
-    make_prerequisites_query,
-    report_change,
-    require_fact,
-)
+from strongbox.engine.package_operations import make_prerequisites_query
 from strongbox.pki.keystores import StoreType
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.services.host import java_switch_probe

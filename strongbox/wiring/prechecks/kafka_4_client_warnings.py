@@ -8,7 +8,8 @@ from contextlib import suppress
 from pyinfra import host, inventory, logger
 
 from strongbox.engine.call_format import HostCallError
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.current_host import is_host_in_limit
+from strongbox.engine.operations import once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access.client_usage_log import (

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from functools import partial
 
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import get_path_states, is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import get_path_states
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.system.archive_spec import Archive, ArchiveError, ArchiveNeed, verify_local_archive

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.operations import is_host_in_limit
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.operator_io.text import abbreviate
 from strongbox.services.release_lines import list_lines
 from strongbox.wiring.host_context import HostContext

@@ -5,8 +5,10 @@ from __future__ import annotations
 from pyinfra import host
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import make_probe_query, query_uncached
-from strongbox.engine.operations import Commands, require_fact, warn_of_destructive_change
 from strongbox.roles.kafka.host.old_authorizer_probe import probe_old_authorizer
 from strongbox.wiring.host_context import HostContext
 from strongbox.wiring.service_wiring import KAFKA_WIRING

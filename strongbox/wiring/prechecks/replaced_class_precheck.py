@@ -10,8 +10,9 @@ import zipfile
 import zlib
 from functools import cache
 
+from strongbox.engine.current_host import host_error
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import get_path_states, host_error
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.redaction.host.class_digests import digest_classes
 from strongbox.roles.redaction.operations import refuse_hidden_changes
 from strongbox.system.jar_contents import open_jars, read_jars_in_tar

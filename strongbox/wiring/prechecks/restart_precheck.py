@@ -14,9 +14,12 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import Commands, get_path_states, report_change, require_fact
+from strongbox.engine.path_queries import get_path_states
 from strongbox.roles.connectors.role import ConnectorsHostRole
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services.start_trial import make_start_trial_probe

@@ -7,15 +7,13 @@ from collections.abc import Iterable, Mapping
 from pyinfra import logger
 
 from strongbox.engine.approval import record_or_require_approval
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.host.text_file_probes import probe_properties_file
-from strongbox.engine.operations import (
-    get_path_states,
-    once_per_run,
-    require_fact,
-    warn_of_destructive_change,
-)
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.change import Change
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services import log4j_redaction, record_retention

@@ -26,6 +26,7 @@ from pyinfra.context import ctx_host
 from strongbox.custody.new_holders import describe_new_holders
 from strongbox.custody.protocol import CustodyError, WrappedKey
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.fact_cache import (
     HostQuery,
     add_to_next_prefetch,
@@ -33,7 +34,7 @@ from strongbox.engine.fact_cache import (
     register_prefetch_queries,
 )
 from strongbox.engine.facts import MissingPrerequisites
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.probes import ProbeFact
 from strongbox.engine.run_options import get_run_options, is_folder_outdated, mark_folder_outdated
 from strongbox.inventory.cluster import Cluster

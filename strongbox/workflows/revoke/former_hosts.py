@@ -17,16 +17,12 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.changes import report_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, is_host_in_limit
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.next_steps import add_next_step, fail_at_end
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
-    barrier,
-    host_error,
-    is_host_in_limit,
-    once_per_run,
-)
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.change import Change
@@ -278,7 +274,7 @@ def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
                 depends_on_run=may_be_postponed,
             )
         )
-    _report_changes(changes)
+    report_changes(changes)
     yield FunctionCommand(_revoke_all, (cluster, [departure.hostname for departure in due]), {})
 
 

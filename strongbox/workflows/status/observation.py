@@ -25,7 +25,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import HostCall, host_call, run_calls
 from strongbox.engine.host_identity import get_pin
-from strongbox.engine.operations import make_paths_probe
+from strongbox.engine.path_queries import make_paths_probe
 from strongbox.engine.ssh.login_failures import advise_on_login_failure
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.git import find_work_tree

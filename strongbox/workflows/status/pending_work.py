@@ -16,7 +16,7 @@ from pyinfra.context import ctx_inventory
 
 from strongbox.custody import recovery_drill_log
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import make_paths_probe
+from strongbox.engine.path_queries import make_paths_probe
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.pki import trust_anchor

@@ -17,8 +17,8 @@ from strongbox.compliance.check_types import (
     define_check,
 )
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_in_limit, require_fact
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
-from strongbox.engine.operations import is_host_in_limit, require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.adoption.plan import Phase

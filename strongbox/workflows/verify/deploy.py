@@ -23,15 +23,13 @@ from strongbox.compliance.stored_reports import (
     load_inheritance,
 )
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_in_limit
+from strongbox.engine.file_commands import write_file_command
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import get_pin
-from strongbox.engine.operations import (
-    is_host_in_limit,
-    once_per_run,
-    write_file_command,
-)
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.run_state import get_run_state
 from strongbox.roles.volumes.names import MAIN

@@ -11,6 +11,7 @@ from pyinfra import inventory
 from strongbox.compliance.check_types import CheckResult, define_check
 from strongbox.engine import sudo
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.host.identity_files import IN_TPM
 from strongbox.engine.host.sshd_probe import list_password_logins
 from strongbox.engine.host.tpm_state import (
@@ -21,7 +22,7 @@ from strongbox.engine.host.tpm_state import (
 )
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.host_identity import describe_copied_tpm
-from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.engine.operations import once_per_run
 from strongbox.operator_io.text import count_with_noun
 from strongbox.wiring.host_context import HostContext, get_host_context
 from strongbox.workflows.readiness.gap_conditions import find_identity_place

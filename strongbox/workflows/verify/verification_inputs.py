@@ -16,8 +16,8 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.compliance.check_types import Check, CheckResult, bind_checks, define_check
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
-from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.run_options import get_run_options, is_on_command_line
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost

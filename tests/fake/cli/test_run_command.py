@@ -108,7 +108,7 @@ from pyinfra import host, logger, state
 from pyinfra.api import operation
 from pyinfra.api.exceptions import OperationError
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import show_diff
+from strongbox.engine.changes import show_diff
 from strongbox.engine.run_state import get_run_state
 
 @operation()

@@ -19,7 +19,7 @@ from pathlib import Path
 from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.operations import report_change
+from strongbox.engine.changes import report_change
 from strongbox.operator_io.change import Change
 
 @operation()

@@ -15,7 +15,7 @@ from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 from strongbox.operator_io import atomic_write
-from strongbox.engine.operations import fail_operation
+from strongbox.engine.current_host import fail_operation
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.pki import cluster_cas, ca_lifecycle
 from strongbox.roles.tls.rotation.operations import run_on_operator_machine

@@ -22,7 +22,9 @@ from pyinfra import host, state
 from pyinfra.api.operation import operation
 from pyinfra.facts.server import Command
 from pyinfra.operations import server
-from strongbox.engine.operations import barrier, host_error, show_diff
+from strongbox.engine.operations import barrier
+from strongbox.engine.current_host import host_error
+from strongbox.engine.changes import show_diff
 from strongbox.engine.run_session import connect_and_lock_hosts
 
 @operation()
@@ -146,7 +148,8 @@ def test_pyinfras_own_prompt_takes_the_same_answers(inventory, pyinfra, deploy, 
 BUSY = """
 from pyinfra import host
 from pyinfra.api.operation import operation
-from strongbox.engine.operations import report_change, warn_of_destructive_change
+from strongbox.engine.changes import report_change
+from strongbox.engine.changes import warn_of_destructive_change
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.operator_io.change import Change
 
@@ -349,7 +352,7 @@ import gevent
 from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.operations import fail_operation
+from strongbox.engine.current_host import fail_operation
 from strongbox.engine.run_session import connect_and_lock_hosts
 
 waiting = vars(state).setdefault("x_waiting", [])  # this file is run for each host

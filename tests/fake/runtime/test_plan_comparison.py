@@ -14,7 +14,9 @@ import ctypes
 from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
-from strongbox.engine.operations import host_error, report_change, show_diff
+from strongbox.engine.current_host import host_error
+from strongbox.engine.changes import report_change
+from strongbox.engine.changes import show_diff
 from strongbox.engine.run_session import connect_and_lock_hosts
 
 @operation()

@@ -7,6 +7,7 @@ from pyinfra.api.operation import add_op
 from pyinfra.api.operations import run_ops
 from pyinfra.operations import python, server
 
+from strongbox.engine.current_host import read_cached_or_recheck
 from strongbox.engine.fact_cache import (
     BatchedQueries,
     clear_fact_cache,
@@ -15,7 +16,6 @@ from strongbox.engine.fact_cache import (
     register_prefetch_queries,
 )
 from strongbox.engine.host.probe_dispatcher import END
-from strongbox.engine.operations import read_cached_or_recheck
 from tests.support.engine.fact_cache import (
     ONE,
     TWO,

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.engine.facts import lines_before_sentinel
+from strongbox.engine.file_commands import create_directory_command, write_file_command
 from strongbox.engine.file_plan import (
     ManagedDirectory,
     ManagedFile,
@@ -19,7 +20,6 @@ from strongbox.engine.file_plan import (
 )
 from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.probe_dispatcher import END
-from strongbox.engine.operations import create_directory_command, write_file_command
 
 FILE = ManagedFile("/etc/x/a", b"content", "root", "kafka", "640")
 FOLDER = ManagedDirectory("/etc/x", "root", "root", "755")

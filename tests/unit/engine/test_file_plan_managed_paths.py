@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from strongbox.engine.file_operations import _merge_path_changes, ensure_files_and_folders
 from strongbox.engine.file_plan import (
     ManagedDirectory,
     ManagedFile,
@@ -16,7 +17,6 @@ from strongbox.engine.file_plan import (
     plan_path_changes,
 )
 from strongbox.engine.host.path_probes import probe_paths
-from strongbox.engine.operations import _merge_path_changes, ensure_files_and_folders
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.audit.host.sudo_events import _LONGEST_COMMAND
 from tests.support.hosts.call_replies import answer

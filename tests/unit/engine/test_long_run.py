@@ -15,9 +15,9 @@ import pytest
 from pyinfra.connectors.util import CommandOutput
 
 from strongbox.engine import long_run, run_options, run_session
+from strongbox.engine.current_host import is_host_lock_lost
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
-from strongbox.engine.operations import is_host_lock_lost
 from strongbox.engine.run_options import SessionError
 from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from strongbox.roles.tls.host.run_lock import is_locked

@@ -10,7 +10,7 @@ from paramiko import SSHException
 
 from strongbox import version
 from strongbox.engine import run_options, run_session
-from strongbox.engine.operations import is_host_lock_lost
+from strongbox.engine.current_host import is_host_lock_lost
 from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from tests.support.hosts.ssh_host import SshHost
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongbox.engine.operations import _CURL, _UNPACK
+from strongbox.engine.archive_operations import _CURL, _UNPACK
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.zookeeper.settings import ZookeeperSettings

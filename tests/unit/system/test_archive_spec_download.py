@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from strongbox.engine.operations import install_archive_commands
+from strongbox.engine.archive_operations import install_archive_commands
 from strongbox.system.archive_spec import Archive
 
 

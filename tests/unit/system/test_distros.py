@@ -11,7 +11,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 import strongbox
-from strongbox.engine import operations, run_session
+from strongbox.engine import current_host, run_session
 from strongbox.engine.run_state import RunOptions, get_connection_state, get_run_state
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.hardening.facts import make_kernel_probe
@@ -41,10 +41,10 @@ def test_unsupported_systems_are_refused_in_one_error_that_lists_the_supported_o
     with Run({}) as run:
         runs(run, **dict(zip(NAMES, ["rhel:8.10 2026.3.1", "ubuntu:24.04", ":"], strict=True)))
         with run.on(NAMES[1]):
-            assert operations.host_distro() is DISTROS["ubuntu 24.04"]
+            assert current_host.host_distro() is DISTROS["ubuntu 24.04"]
         for name in (NAMES[0], NAMES[2]):
             with run.on(name), pytest.raises(OperationError) as error:
-                operations.host_distro()
+                current_host.host_distro()
             assert str(error.value).splitlines() == [
                 f"{NAMES[0]}: it runs RHEL 8.10",
                 f"    {NAMES[2]}: it runs an unidentified operating system",
@@ -68,7 +68,7 @@ def test_verify_continues_without_a_host_with_an_unsupported_system(monkeypatch)
                 NAMES[0]: "it runs RHEL 8.10, which is not supported: see "
                 "`strongbox help support-matrix`"
             }
-            assert operations.host_distro(), "what it is meant to have can be put together"
+            assert current_host.host_distro(), "what it is meant to have can be put together"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,8 @@ from dataclasses import replace
 import click
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.pki.cluster_cas import ClusterCas
 from strongbox.pki.name_constraints import describe_forbidden_names
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX

@@ -10,8 +10,9 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.approval import postpone_if_unattended
+from strongbox.engine.changes import warn_of_destructive_change
+from strongbox.engine.commands import Commands
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, warn_of_destructive_change
 from strongbox.engine.run_options import split_option_value
 from strongbox.pki import ca_lifecycle
 from strongbox.pki.ca_directory import CaDirectory

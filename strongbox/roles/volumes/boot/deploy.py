@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from strongbox.engine.operations import ensure_files_and_folders
+from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.roles.volumes.boot import files
 from strongbox.roles.volumes.boot.operations import (
     enable_unlock_socket,

@@ -11,17 +11,15 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.custody.protocol import CustodyError
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error
+from strongbox.engine.file_commands import write_file_command
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host.tpm_state import require_usable_tpm
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    get_path_states,
-    host_error,
-    report_change,
-    write_file_command,
-)
+from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.volumes.boot import files

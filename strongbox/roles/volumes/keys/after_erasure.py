@@ -8,10 +8,12 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, report_change, require_fact
 from strongbox.roles.volumes.erasure_log import ErasureLog, format_signing_command
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.enabled_units import list_enabled_services

@@ -9,7 +9,8 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
-from strongbox.engine.operations import barrier, is_host_in_limit, once_per_run
+from strongbox.engine.current_host import is_host_in_limit
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import require_all_hosts, require_on_command_line
 from strongbox.roles.volumes.boot.deploy import remove_boot_unlock
 from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation

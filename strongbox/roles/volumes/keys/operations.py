@@ -16,18 +16,12 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_change, report_changes, should_print_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import host_error, read_cached_or_recheck, require_fact
 from strongbox.engine.fact_cache import query_fresh_before_change
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
-    host_error,
-    read_cached_or_recheck,
-    report_change,
-    require_fact,
-    should_print_changes,
-)
 from strongbox.operator_io.change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.problem import Problem
@@ -134,7 +128,7 @@ def _log_and_run_key_steps(
         removes_key = isinstance(step, plan.KeyStep) and step.change in _REMOVALS
         changes.append(Change(f"{volume.name}: {step}", is_destructive=removes_key))
     changes += [Change(f"{volume.name}: {line}", is_destructive=True) for line in lost]
-    _report_changes([replace(it, approved_by=approved_by, is_routine=is_routine) for it in changes])
+    report_changes([replace(it, approved_by=approved_by, is_routine=is_routine) for it in changes])
     yield make_key_action_command(volume, keys, act)
 
 

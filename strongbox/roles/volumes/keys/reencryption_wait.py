@@ -9,9 +9,9 @@ from typing import Any
 import gevent
 
 from strongbox.engine.call_format import HostCallError
+from strongbox.engine.current_host import is_host_lock_lost
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.long_run import Progress, admit_urgent_runs, reconnect_if_lost
-from strongbox.engine.operations import is_host_lock_lost
 from strongbox.engine.run_options import SessionError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import LuksVolume

@@ -15,15 +15,12 @@ from dataclasses import replace
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.changes import report_changes
+from strongbox.engine.commands import Commands
+from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import query_fresh_before_change
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import (
-    Commands,
-    _report_changes,
-    barrier,
-    once_per_run,
-    require_fact,
-)
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import require_on_command_line
 from strongbox.operator_io.change import Change
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
@@ -97,7 +94,7 @@ def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
         f"older; that discards {losses.describe_replaced_header(found)}"
     )
     lost = [replacement, *losses.list_kept_header_losses(volume, found, store)]
-    _report_changes(
+    report_changes(
         [
             Change(f"{volume.name}: {line}", is_destructive=True, approved_by=(_SETTING,))
             for line in lost

@@ -102,7 +102,7 @@ class SimulatedHost:
             (facts, "ROOT", str(root)),
             (operations, "ROOT", str(root)),
             (operations, "host", host),
-            (operations, "_report_changes", report_changes),
+            (operations, "report_changes", report_changes),
             (operations, "report_change", lambda change: report_changes([change])),
             (operations, "add_next_step", self.messages.append),
             (operations, "state", SimpleNamespace(is_executing=True)),

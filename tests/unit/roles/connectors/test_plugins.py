@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.archive_operations import install_archive_commands
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import host_call
-from strongbox.engine.operations import install_archive_commands
 from strongbox.roles import connectors
 from strongbox.roles.connect.files import render_worker_files
 from strongbox.roles.connectors import plugins

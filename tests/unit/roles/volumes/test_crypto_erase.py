@@ -234,7 +234,7 @@ def plan_erasure(disk, monkeypatch):
     monkeypatch.setattr(operations, "_require_readable_header", lambda *_: disk.header)
     monkeypatch.setattr(operations, "_probe_host_volumes", lambda *_: None)
     changes = []
-    monkeypatch.setattr(operations, "_report_changes", changes.extend)
+    monkeypatch.setattr(operations, "report_changes", changes.extend)
     monkeypatch.setattr(operations, "make_key_action_command", lambda _v, _k, act: act)
 
     def plan(**settings):

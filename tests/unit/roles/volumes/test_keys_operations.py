@@ -85,8 +85,8 @@ def unpin(disk):
 @pytest.fixture
 def reported(monkeypatch):
     changes = []
-    monkeypatch.setattr(operations, "_report_changes", changes.extend)
-    monkeypatch.setattr(volume_operations, "_report_changes", changes.extend)
+    monkeypatch.setattr(operations, "report_changes", changes.extend)
+    monkeypatch.setattr(volume_operations, "report_changes", changes.extend)
     return changes
 
 

@@ -31,7 +31,7 @@ def plan(volume, monkeypatch):
         changes, disk = [], replace(CLOSED, header=header)
         observed = SimpleNamespace(get_disk=lambda _: disk)
         for module in (operations, snapshot_restore):
-            monkeypatch.setattr(module, "_report_changes", changes.extend)
+            monkeypatch.setattr(module, "report_changes", changes.extend)
             monkeypatch.setattr(module, "make_key_action_command", lambda *_: None)
             monkeypatch.setattr(module, "make_volume_state_probe", lambda _: None)
             monkeypatch.setattr(module, "query_fresh_before_change", lambda *_: observed)
