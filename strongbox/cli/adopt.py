@@ -42,7 +42,7 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
     """Inspect an existing Kafka cluster before taking it over.
 
     Reports what prevents a takeover and estimates its duration. Prints the settings for
-    group_data/all.py with which new brokers join that cluster, for deploys/adopt.py. Changes
+    group_data/all.py with which new brokers join that cluster, for `strongbox run adopt`. Changes
     nothing. See `strongbox help adopt`.
 
     HOST:PORT is a listener of the existing cluster that needs neither TLS nor authentication.

@@ -15,7 +15,7 @@ def ca_policy(inventory: str) -> None:
     """Print least-privilege policies for the CA key service.
 
     One policy signs, which is all that the renewal timer needs; one reads the keys' properties,
-    for deploys/verify.py; one creates keys. Contacts no host and no key service.
+    for `strongbox run verify`; one creates keys. Contacts no host and no key service.
 
     \b
     Example:

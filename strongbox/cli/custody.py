@@ -215,8 +215,8 @@ def rewrap(inventory: str) -> None:
 
     Run it after changing the recipients, the wrapping key or custody_kind. It can be interrupted
     and repeated at any time. The wrapped keys on the hosts are renewed separately, by
-    deploys/rotate_volume_keys.py. A removed recipient may have kept keys: in that case, run that
-    deploy with `--volumes-rotate all`.
+    `strongbox run rotate-volume-keys`. A removed recipient may have kept keys: in that case, run
+    that deploy with `--volumes-rotate all`.
 
     \b
     Example:

@@ -114,7 +114,7 @@ def prove(inventory: str, confirm: str) -> None:
     every host for the canaries.
 
     Requires evidence_allow_crashes on all hosts. The result is part of a compliance report, and the
-    exit codes are those of deploys/verify.py.
+    exit codes are those of `strongbox run verify`.
 
     \b
     Example:

@@ -50,10 +50,10 @@ def evidence(
 ) -> None:
     """Summarise the stored compliance reports of a period.
 
-    Compares the reports of deploys/verify.py and writes one HTML page. It shows since when each
-    check has passed, which checks failed and how long the fix took, and which weaker settings were
-    in force and who committed them. It also checks and lists the records of erased disks. Contacts
-    no host. INVENTORY can also be given with -i.
+    Compares the reports of `strongbox run verify` and writes one HTML page. It shows since when
+    each check has passed, which checks failed and how long the fix took, and which weaker settings
+    were in force and who committed them. It also checks and lists the records of erased disks.
+    Contacts no host. INVENTORY can also be given with -i.
 
     \b
     Exit codes:

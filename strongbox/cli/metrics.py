@@ -51,7 +51,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
     """Write the Prometheus configuration and a Grafana dashboard.
 
     Writes a client certificate, the scrape targets, alert rules and a dashboard. Hosts serve
-    metrics once metrics_port is set in group_data/all.py and deploys/site.py has run.
+    metrics once metrics_port is set in group_data/all.py and `strongbox run site` has run.
 
     Run it again after adding or removing hosts; --out and --location keep their previous values
     unless they are given. The CA passphrase is needed only when a certificate is issued.

@@ -58,8 +58,8 @@ def readiness(inventory: str, as_json: bool, ids: Sequence[str] = (), is_all: bo
 
     Prints a line for each open item, in the order in which to apply them. With an ID, it prints
     that item's reason, and the lines to paste or the commands to run. It reads only this machine's
-    files: deploys/verify.py shows that the hosts match them. What only a person can know is listed
-    as a question.
+    files: `strongbox run verify` shows that the hosts match them. What only a person can know is
+    listed as a question.
 
     To accept an item, give its ID a reason in evidence_accepted. The exit code is 0 if no item is
     open, 2 if one is, and 1 for an error. With IDs, only those items count. See

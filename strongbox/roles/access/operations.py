@@ -114,7 +114,8 @@ def make_access_change_call(
 ) -> HostCall[None]:
     """Return the call with which a broker applies topics, ACLs and quotas.
 
-    :param holder: from `engine.current_host.lock_holder_pid`; the call stops when that process ends.
+    :param holder: from `engine.current_host.lock_holder_pid`; the call stops when that process
+        ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the time limit.
     :param approved: the texts of the destructive changes that it may make. None allows all.
     """
