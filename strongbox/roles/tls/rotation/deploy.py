@@ -392,8 +392,7 @@ def _forecast_each_ca(
     trust_updates = {
         place
         for place, decision in decisions.items()
-        if decision.needs_immediate_reissue
-        or (decision.is_truststore_outdated and decision.desired.trusts_external_cas)
+        if decision.needs_immediate_reissue or decision.is_truststore_outdated
     }
     forecasts = {}
     for name, item in ca_states.items():

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -17,6 +18,7 @@ from strongbox.roles.tls.rotation.ca_plan import (
     StoreRef,
     simulate_ca_rotation,
 )
+from strongbox.roles.tls.rotation.deploy import _forecast_each_ca
 from strongbox.roles.tls.rotation.settings import RotateSettings
 from strongbox.services.host.service_state import ServiceState
 from strongbox.services.systemd_commands import STORES
@@ -427,3 +429,16 @@ def test_rotation_can_be_limited_to_one_ca():
         assert settings.ca == (CaName.CLIENTS,)
         assert "left alone" in settings.recent_certs_skipped_note
     assert RotateSettings.load({}).recent_certs_skipped_note == ""
+
+
+def test_outdated_truststore_is_written_before_any_certificate_is_issued():
+    """A Connect worker's has the cluster's CA, which stays, and an external one, which is new."""
+    state = CaRotationState({1: RotationStage.ISSUING}, dict.fromkeys(PLACES, FIRST), {})
+    decisions = {
+        place: SimpleNamespace(
+            issue=False, needs_immediate_reissue=False, is_truststore_outdated=place == PLACES[0]
+        )
+        for place in PLACES
+    }
+    (forecast,) = _forecast_each_ca({CaName.CLUSTER: state}, decisions, set()).values()
+    assert forecast.steps[RotationStep.TRUST] == {PLACES[0]}
