@@ -29,11 +29,12 @@ _TOPICS = {
     "pair": (2, _TWO_IN_SYNC),
     "one-in-sync": (3, {}),
     "spread": (3, _TWO_IN_SYNC),
+    "two-in-one-rack": (4, _TWO_IN_SYNC),
 }
 
 
 class _ThreeRacks:
-    """Three brokers, of which the first leads every topic."""
+    """Four brokers, of which the first leads every topic, and the last shares its rack."""
 
     def __init__(self, cluster, folder):
         cluster.start_controller()
@@ -41,9 +42,9 @@ class _ThreeRacks:
         self.brokers = [
             cluster.start_broker(
                 number, {}, options=[JAVA[1]], properties=properties, kafka_heap=HEAP,
-                kafka_rack=f"rack{number}",
+                kafka_rack=f"rack{number % 3}",
             )
-            for number in (1, 2, 3)
+            for number in (1, 2, 3, 4)
         ]  # fmt: skip
         self.leader, self._trace = self.brokers[0], folder / "trace"
         for broker in self.brokers:
@@ -95,7 +96,9 @@ def racks(request, tmp_path_factory):
         yield _ThreeRacks(cluster, folder)
 
 
-@pytest.mark.parametrize("topic", ["single", "overridden", "pair", "one-in-sync"])
+@pytest.mark.parametrize(
+    "topic", ["single", "overridden", "pair", "one-in-sync", "two-in-one-rack"]
+)
 def test_acknowledgement_waits_for_the_leaders_disk(racks, topic):
     racks.assert_waits_for_disk(racks.leader, topic, [racks.connect(topic)])
 
@@ -114,6 +117,12 @@ def test_replicas_in_three_racks_acknowledge_from_memory_and_are_flushed_later(r
             return producer.flush(_NEW_TOPIC_S) == 0
 
     until(is_acknowledged_from_memory, "an acknowledgement without the disk")
+
+
+def test_each_of_the_two_flushes_reports_its_own_success(racks):
+    """Otherwise an idle one would hide that the other hangs."""
+    for task in ("commit", "flush"):
+        until((racks.leader.folder / f"task-{task}").exists, f"the task {task}")
 
 
 def test_offset_commit_waits_for_the_disk(racks):

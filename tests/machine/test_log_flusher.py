@@ -164,7 +164,7 @@ def test_a_failed_flush_takes_the_log_directory_offline(broker):
     until(lambda: broker.process.poll() is not None, "the broker to halt")
     (finding,) = evaluate_tasks(HostTasks((broker.read_task(),))).wrong
     assert re.match(
-        "kafka: the log flush has failed .* is offline after .*Input/output error", finding
+        "kafka: the periodic flush has failed .* is offline after .*Input/output error", finding
     )
     (failure,) = read_records(broker.folder)
     assert (failure.folder, failure.error) == (f"{broker.folder}/kafka/data", "Input/output error")

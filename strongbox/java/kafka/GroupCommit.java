@@ -40,7 +40,7 @@ final class GroupCommit {
     private static final long SECOND_NS = TimeUnit.SECONDS.toNanos(1);
     private static volatile GroupCommit running;
 
-    private final BackgroundTask task = BackgroundTask.named("flush");
+    private final BackgroundTask task = BackgroundTask.named("commit");
     private final KafkaLogs logs = new KafkaLogs(task);
     private final RackSpread spread;
     private final boolean hasRack;
@@ -69,8 +69,8 @@ final class GroupCommit {
             ResponseGate.install(running);
         } catch (ReflectiveOperationException | RuntimeException unknown) {
             throw new IllegalStateException(
-                    "strongbox cannot flush this Kafka's records before they are acknowledged: set"
-                            + " log.flush.interval.messages to 1 in kafka_config to use Kafka's own flush",
+                    "strongbox cannot flush this Kafka's records before they are acknowledged: install"
+                            + " a release in `strongbox help support-matrix`",
                     unknown);
         }
         createThread(running::run).start();

@@ -4,6 +4,7 @@ import com.yammer.metrics.core.Metric;
 import com.yammer.metrics.core.MetricName;
 import com.yammer.metrics.core.MetricsRegistryListener;
 import java.lang.reflect.Method;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Map;
@@ -16,8 +17,8 @@ import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
 /**
  * Knows the logs whose records may be acknowledged from memory: their replicas are in three racks,
- * are not being reassigned, and at least two must have each record. A log that is new, or has a
- * replica on a broker that this one has not seen since its start, is not among them.
+ * are not being reassigned, and no rack alone has min.insync.replicas of them. A log that is new,
+ * or has a replica on a broker that this one has not seen since its start, is not among them.
  */
 final class RackSpread implements MetricsRegistryListener {
     private record Snapshot(Set<Object> logs, long createdLogs) {}
@@ -65,7 +66,7 @@ final class RackSpread implements MetricsRegistryListener {
         for (Object log : logs.list()) {
             var partition =
                     (scala.Option<?>) findPartition.invoke(replicaManager, KafkaLogs.get(log, "topicPartition"));
-            if (partition.isDefined() && readMinInSyncReplicas(log) > 1 && isSpread(partition.get())) {
+            if (partition.isDefined() && isSpread(partition.get(), readMinInSyncReplicas(log))) {
                 covered.add(log);
             }
         }
@@ -77,17 +78,18 @@ final class RackSpread implements MetricsRegistryListener {
         return config.getClass().getField("minInSyncReplicas").getInt(config);
     }
 
-    private boolean isSpread(Object partition) throws ReflectiveOperationException {
+    private boolean isSpread(Object partition, int minInSyncReplicas) throws ReflectiveOperationException {
         Object assignment = KafkaLogs.get(partition, "assignmentState");
         if (!assignment.getClass().getSimpleName().equals("SimpleAssignmentState")) {
             return false;
         }
-        Set<String> racks = new HashSet<>();
+        Map<String, Integer> replicasByRack = new HashMap<>();
         for (Object broker : KafkaLogs.toCollection(KafkaLogs.get(assignment, "replicas"))) {
-            racks.add(rackByBroker.get(broker));
+            replicasByRack.merge(rackByBroker.get(broker), 1, Integer::sum);
         }
-        racks.remove(null);
-        return racks.size() >= RACKS;
+        return !replicasByRack.containsKey(null)
+                && replicasByRack.size() >= RACKS
+                && Collections.max(replicasByRack.values()) < minInSyncReplicas;
     }
 
     @Override

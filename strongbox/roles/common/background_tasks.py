@@ -14,7 +14,8 @@ from strongbox.services.disk_failure_report import advise_on_disk_failure, descr
 # Threads repeat their work every 15 seconds at most, and timers every five minutes.
 _THREAD_LIMIT_S, _TIMER_LIMIT_S = 600, 1800
 _PURPOSES = {
-    "flush": "the log flush",
+    "commit": "the flush before acknowledgements",
+    "flush": "the periodic flush",
     "stores": "the reload of keystores and revocations",
     "uses": "the record of used ACLs",
     "lists": "the reading of the list of applications or operators",

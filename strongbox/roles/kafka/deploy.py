@@ -193,7 +193,7 @@ def describe_lowered_record_limit(observed: ObservedBroker, node: BrokerHost) ->
 
 def describe_new_flush(observed: ObservedBroker, node: BrokerHost) -> str:
     """Return a warning if this run ends acknowledgements from memory; else an empty string."""
-    if not (observed.acks_from_memory and node.settings.has_group_commit):
+    if not observed.acks_from_memory or node.settings.allow_acks_from_memory:
         return ""
     return (
         "this run has brokers flush a record to disk before they acknowledge it, unless its "

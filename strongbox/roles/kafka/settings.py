@@ -748,16 +748,6 @@ class KafkaSettings(KafkaNodeSettings):
         return self.extra_properties.get("broker.rack", "")
 
     @property
-    def has_group_commit(self) -> bool:
-        """Whether strongbox flushes records before they are acknowledged.
-
-        If kafka_config has Kafka do that, the broker needs none of the internals that strongbox
-        uses for it.
-        """
-        is_left_to_kafka = self.config.get("log.flush.interval.messages") == "1"
-        return not (self.allow_acks_from_memory or is_left_to_kafka)
-
-    @property
     def effective_min_isr(self) -> int:
         """The brokers' min.insync.replicas: the adopted cluster's value while its brokers
         remain.

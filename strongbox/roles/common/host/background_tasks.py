@@ -11,7 +11,7 @@ from strongbox.services.host.disk_failures import DiskFailure, read_disk_failure
 from strongbox.services.host.service_state import read_runtime_file, read_unit_properties
 
 _JAVA_UNITS = ("kafka", "kafka-controller", "kafka-connect")
-_THREADS = ("flush", "stores", "uses", "lists", "keys")
+_THREADS = ("commit", "flush", "stores", "uses", "lists", "keys")
 # The units that timers start, by the service that starts the timer.
 _PERIODIC_UNITS = {"host-audit": "host-audit-keep", "host-metrics": "host-metrics-look"}
 

@@ -116,9 +116,8 @@ def probe_broker(
 
 
 def is_acking_from_memory(config_lines: list[str]) -> bool:
-    """Return whether a server.properties exists, and has neither strongbox's flush nor Kafka's."""
-    flushes = {"strongbox.group.commit=true", "log.flush.interval.messages=1"}
-    return bool(config_lines) and flushes.isdisjoint(config_lines)
+    """Return whether a server.properties exists, and lacks strongbox's flush."""
+    return bool(config_lines) and "strongbox.group.commit=true" not in config_lines
 
 
 def parse_listener_ports(config_lines: list[str]) -> dict[str, int]:

@@ -58,9 +58,11 @@ def test_tasks_that_succeed_pass(host):
     ("file", "text", "finding"),
     [
         (("kafka", "task-flush"), f"{_NOW} failed its thread has stopped",
-         "kafka: the log flush has failed (its thread has stopped)"),
+         "kafka: the periodic flush has failed (its thread has stopped)"),
         (("kafka", "task-flush"), f"{_NOW - 660} running ",
-         "kafka: the log flush has not succeeded for 11 minutes"),
+         "kafka: the periodic flush has not succeeded for 11 minutes"),
+        (("kafka", "task-commit"), f"{_NOW - 660} running ",
+         "kafka: the flush before acknowledgements has not succeeded for 11 minutes"),
         (("kafka", "task-uses"), f"{_NOW - 660} running disk full",
          "kafka: the record of used ACLs has not succeeded for 11 minutes (disk full)"),
         *(

@@ -8,7 +8,6 @@ from strongbox.roles.kafka.host.broker_probe import ObservedBroker, is_acking_fr
 from tests.support.roles.kafka.files import host, properties
 
 _WEAKER = {"kafka_allow_acks_from_memory": True}
-_BY_KAFKA = {"kafka_config": {"log.flush.interval.messages": 1}}
 
 
 @pytest.mark.parametrize(
@@ -16,6 +15,7 @@ _BY_KAFKA = {"kafka_config": {"log.flush.interval.messages": 1}}
     [
         {},
         {"kafka_rack": "a"},  # the broker decides for each partition
+        {"kafka_config": {"log.flush.interval.messages": 1}},  # a topic can override it
         {"kafka_config": {"log.flush.interval.messages": 500}},
         {"kafka_config": {"log.flush.interval.ms": 2**63 - 1}},
         {"kafka_config": {"log.flush.scheduler.interval.ms": 5000}},
@@ -25,9 +25,8 @@ def test_group_commit_is_on_whatever_the_flush_intervals(settings):
     assert properties(host(**settings))["strongbox.group.commit"] == "true"
 
 
-@pytest.mark.parametrize("settings", [_WEAKER, _BY_KAFKA])
-def test_only_the_weaker_setting_and_kafkas_own_switch_replace_it(settings):
-    assert "strongbox.group.commit" not in properties(host(**settings))
+def test_only_the_weaker_setting_turns_it_off():
+    assert "strongbox.group.commit" not in properties(host(**_WEAKER))
 
 
 def observe(settings):
@@ -41,8 +40,6 @@ def test_plan_names_the_new_flush_its_cost_and_the_alternatives():
         assert part in warning
 
 
-@pytest.mark.parametrize(
-    ("before", "after"), [(None, {}), ({}, {}), (_BY_KAFKA, {}), (_WEAKER, _WEAKER)]
-)
+@pytest.mark.parametrize(("before", "after"), [(None, {}), ({}, {}), (_WEAKER, _WEAKER)])
 def test_plan_is_silent_unless_acknowledgements_from_memory_end(before, after):
     assert describe_new_flush(observe(before), host(**after)) == ""
