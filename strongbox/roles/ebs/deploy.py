@@ -166,9 +166,9 @@ def _plan_reencryption_order(
             raise EbsRefusedError(
                 f"{hosts[name].volume_ref(volume)}: only brokers' volumes can be re-encrypted. To "
                 "replace this one with an empty volume, stop the service, remove the strongbox "
-                "tags from the EBS volume, detach it, and run `strongbox run ebs` and `strongbox "
-                f"run site` with --limit {name}; the node then restores its data from the others "
-                "(strongbox help aws)"
+                "tags from the EBS volume, detach it, and run `strongbox run ebs` and "
+                f"`strongbox run site`, both with --limit {name}. The node then restores its data "
+                "from the others (strongbox help aws)"
             )
         return step
 

@@ -32,8 +32,8 @@ def test_cluster_in_sync_prints_one_line_and_exits_with_0(inventory, pyinfra, tm
 
 def test_dry_run_is_a_new_process_where_a_fork_is_unsafe(inventory, pyinfra, tmp_path):
     as_on_macos = (
-        "import sys; from strongbox.cli import drift_check, main; "
-        "drift_check._IS_FORK_SAFE = False; sys.is_parent = True; main()"
+        "import sys; from strongbox.cli import main; from strongbox.workflows import drift; "
+        "drift._IS_FORK_SAFE = False; sys.is_parent = True; main()"
     )
     file = deploy(tmp_path, f"import sys\nassert not hasattr(sys, 'is_parent')\n{CHANGES}")
     ended(pyinfra(inventory, file, before=("-c", as_on_macos, "drift")), 2, "say hello")

@@ -310,7 +310,7 @@ def test_run_delivers_the_entries_and_replaces_a_revoked_keystore(inventory, tmp
 # The steps of site.py, as recorded hosts cannot install anything.
 _STEPS = """
 from pyinfra import host
-from strongbox.runtime import former_host_revocation as steps
+from strongbox.workflows.revoke import former_hosts as steps
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 

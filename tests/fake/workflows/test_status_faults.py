@@ -194,7 +194,8 @@ def test_another_hosts_certificate_is_a_warning(hosts, status):
 # Recorded replies do not change. Here, kafka1 and kafka2 reload late, and kafka3 and zk1 never.
 _RELOADING = """
 from dataclasses import replace
-from strongbox.cli import main, status_query as query
+from strongbox.cli import main
+from strongbox.workflows.status import observation as query
 
 def observe(host, *arguments, read=query._observe, asked=[]):
     seen = read(host, *arguments)
@@ -228,7 +229,8 @@ def test_only_servers_that_do_not_reload_in_time_are_reported(hosts, pyinfra):
 # A replica and a ZooKeeper server are out of sync in their first replies.
 _FLAPPING = """
 from dataclasses import replace
-from strongbox.cli import main, status_query as query
+from strongbox.cli import main
+from strongbox.workflows.status import observation as query
 
 def observe(host, *arguments, read=query._observe, lags=iter(range({replies}))):
     seen = read(host, *arguments)

@@ -37,7 +37,7 @@ _RUNNERS = {
 _OPERATOR_ONLY = (
     "cli/", "inventory/", "operator_io/git.py", "version.py", "workflows/messages/",
     "workflows/mirror/", "workflows/new/", "workflows/readiness/report_signers.py",
-    "workflows/renewal_timer.py",
+    "workflows/renewal_timer.py", "workflows/revoke/serial_numbers.py",
 )  # fmt: skip
 _DIRECTIVE = r"(?m)^([A-Z]+[a-z][A-Za-z]*)="
 _UNKNOWN = "\0"

@@ -5,7 +5,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import evidence, main
 from strongbox.cli.audit import audit
-from strongbox.cli.new import new
+from strongbox.workflows.mirror import cluster_folder
 from tests.support.cli.client import site as site
 from tests.support.roles.audit.events import FILE
 from tests.support.roles.messages.bundles import INVENTORY
@@ -25,7 +25,7 @@ from tests.support.roles.messages.bundles import INVENTORY
 )
 def test_new_refuses_contradicting_options(tmp_path, monkeypatch, options, refusal):
     monkeypatch.chdir(tmp_path)
-    result = CliRunner().invoke(new, ["trial", *options.split()])
+    result = CliRunner().invoke(main, ["new", "trial", *options.split()])
     assert result.exit_code != 0 and refusal in result.output
     assert not [*tmp_path.iterdir()]
 
@@ -54,7 +54,8 @@ def test_option_without_its_value_does_not_swallow_the_next(
 
 
 def test_bundle_and_evidence_commands_refuse_unusable_options(site, monkeypatch):
-    monkeypatch.setattr(evidence, "read_cluster", site.cluster)
+    for module in (evidence, cluster_folder):
+        monkeypatch.setattr(module, "read_cluster", site.cluster)
     site.write(metrics_port=9100)
     site.client("orders")
     before = sorted(site.folder.glob("ca/*/issued/*"))

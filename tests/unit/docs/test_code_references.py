@@ -12,7 +12,14 @@ from tests.support.engine.settings import cluster
 PROJECT = Path(__file__).resolve().parents[3]
 API_PAGE = PROJECT / "docs/python-api.md"
 # The folders that a path in a page can be relative to. "roles/*" is any role.
-BASES = ("", "strongbox/", "strongbox/roles/*/", "tests/machine/")
+BASES = (
+    "",
+    "strongbox/",
+    "strongbox/roles/*/",
+    "strongbox/custody/",
+    "strongbox/workflows/verify/",
+    "tests/machine/",
+)
 CLUSTER_FILES = [
     PROJECT / "config.py",
     *sorted(PROJECT.glob("deploys/*.py")),
@@ -46,6 +53,8 @@ def is_defined(module, name):
     """Return whether a module defines a name, or re-exports it as ``import NAME as NAME``."""
     if module == "strongbox.deploys":  # loads each function from the module of the same name
         module = f"{module}.{name}"
+    if module == "strongbox.wiring":  # loads its names on use
+        module = f"{module}.host_context"
     for node in parse_module(module):
         if isinstance(node, ast.FunctionDef | ast.ClassDef) and node.name == name:
             return True

@@ -81,11 +81,11 @@ _STATES = {
 }
 _BODY = """
 import os, signal, sys, time
-from strongbox.operator_io import _child_process
+from strongbox.operator_io import child_process
 from strongbox.operator_io.secret_source import run_secret_command
 from strongbox.operator_io.unattended_command import run_unattended
 
-_child_process._LATE_OUTPUT_S = 0
+child_process._LATE_OUTPUT_S = 0
 os.kill(os.getpid(), signal.SIGHUP)
 for script in ("exit 3", "kill -HUP $$", "kill -PIPE $$"):
     print(run_unattended(["sh", "-c", script], dict(), 30, stderr=sys.stderr))

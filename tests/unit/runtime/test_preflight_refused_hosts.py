@@ -5,7 +5,7 @@ from tests.support.execution.preloaded import run_preloaded
 # Runs in a subprocess, because pyinfra monkey-patches the standard library.
 _QUERY = """
 from types import SimpleNamespace
-from strongbox.cli import principal_revocation
+from strongbox.workflows.revoke import principals
 from strongbox.runtime.cli_host_queries import HostConnections, NoResponseError
 from strongbox.engine.host_identity import BY_REPEATING, HostIdentityError
 from strongbox.services.broker_confirmation import describe_unconfirmed_brokers
@@ -14,13 +14,13 @@ def fail(host):
     raise error
 
 inventory = SimpleNamespace(get_host=lambda _: SimpleNamespace(connected=True))
-principal_revocation.list_kafka_servers = lambda _: {"a": SimpleNamespace(name="a")}
+principals.list_kafka_servers = lambda _: {"a": SimpleNamespace(name="a")}
 for error in (HostIdentityError({"a": "no proof"}, BY_REPEATING), EOFError()):
     try:
         HostConnections(None, SimpleNamespace(inventory=inventory)).query("a", fail)
     except NoResponseError as reason:
         print(describe_unconfirmed_brokers("the change", {"a": reason}, "--skip-hosts a"))
-        print(principal_revocation._describe_unchecked_servers(None, {"a": reason}, ()))
+        print(principals._describe_unchecked_servers(None, {"a": reason}, ()))
 """
 
 

@@ -225,8 +225,8 @@ def confirm_credentials(
         settings = query_any_server(own, lambda ask: fetch_configs(ask, BROKER, str(broker_id)))
         if any(".scram-sha-" in item.name for item in settings):
             raise ProtocolError(
-                f"it has a SCRAM listener, but not yet at {target.listener.servers[0]}, which "
-                "`strongbox run site` without --limit opens"
+                f"it has a SCRAM listener, but not yet at {target.listener.servers[0]}: to open "
+                "it, run `strongbox run site` on all hosts"
             )
         return True
 

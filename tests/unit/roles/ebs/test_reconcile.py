@@ -84,7 +84,7 @@ def test_changed_key_administrators_update_the_key_policy(cloud, broker):
 
 def test_existing_unencrypted_volume_is_refused_and_left_alone(broker):
     plain = broker.create_volume()
-    with pytest.raises(EbsRefusedError, match=rf"{plain} is not encrypted: .*ebs_reencrypt"):
+    with pytest.raises(EbsRefusedError, match=rf"{plain} is not encrypted: .*run ebs-reencrypt"):
         broker.provision()
     assert broker.truth()[plain]["State"] == "available"
 

@@ -165,7 +165,7 @@ def test_expiring_external_ca_is_reported_with_advice_on_its_successor():
         "put its successor into company.pem beside it, then strongbox run"
     )
     assert report_after(1001)[1].startswith(
-        "replace it by its successor in company.pem, then pyinfra"
+        "replace it by its successor in company.pem, then strongbox run site"
     )
     assert report_after(1001, signing_ca.root("Bank root 2", NOW).certificate) == (
         "expired",
