@@ -60,9 +60,9 @@ def make(
         )
         seen[name] = {}
         for store, spec in specs.items():
-            issuer = generations[spec.authority][0].certificate
+            issuer = generations[spec.ca_name][0].certificate
             made = certificate_profiles.issue_leaf_certificate(
-                spec, issuer, issuers[spec.authority], YEAR, now
+                spec, issuer, issuers[spec.ca_name], YEAR, now
             )
             seen[name][store] = ObservedStore(
                 True, (made.certificate,), private_keys.spki_sha256(made.key), True, (issuer,)
@@ -71,7 +71,7 @@ def make(
 
 
 def plan(
-    authorities: ClusterCas, hosts: dict[str, HostCertificates], seen: Seen, now: datetime.datetime
+    cas: ClusterCas, hosts: dict[str, HostCertificates], seen: Seen, now: datetime.datetime
 ) -> int:
     """What `roles.tls.rotation.deploy` does between reading the hosts and printing the table."""
     due = set()
@@ -79,12 +79,12 @@ def plan(
         for base, store in item.stores.items():
             spec = store.spec
             wanted = DesiredStore(
-                spec, authorities.get_host_cert_issuer(spec.authority, now).certificate, authorities.all_certificates(),
-                authorities.trusted_certificates(spec.authority, now), YEAR, 1 / 3,
+                spec, cas.get_host_cert_issuer(spec.ca_name, now).certificate, cas.all_certificates(),
+                cas.trusted_certificates(spec.ca_name, now), YEAR, 1 / 3,
             )  # fmt: skip
             if decide_keystore_action(seen[name][base], wanted, now).issue:
                 due.add((name, base))
-    found = build_ca_rotation_states(authorities, hosts, seen, [], now)
+    found = build_ca_rotation_states(cas, hosts, seen, [], now)
     forecasts = [
         simulate_ca_rotation(item, due & item.stores.keys(), True) for item in found.values()
     ]

@@ -16,7 +16,7 @@ except (_state.LabError, PermissionError):
     _lab = _state.Lab("none")
 
 common_cluster = "lab"
-tls_ca_dir = str(_lab.authority_dir)
+tls_ca_dir = str(_lab.ca_dir)
 if "STRONGBOX_CA_PASSPHRASE" not in _os.environ:
     tls_passphrase_file = str(_lab.passphrase)
 if _lab.recipient:

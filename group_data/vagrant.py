@@ -8,7 +8,7 @@ from lab.vagrant import plan as _plan
 _lab = _plan.lab()
 
 common_cluster = "vagrant"
-tls_ca_dir = str(_lab.authority_dir)
+tls_ca_dir = str(_lab.ca_dir)
 if "STRONGBOX_CA_PASSPHRASE" not in _os.environ:
     tls_passphrase_file = str(_lab.passphrase)
 custody_kind = "local"

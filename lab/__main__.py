@@ -333,7 +333,7 @@ def _run(lab: Lab, messages: int, verify: bool, size: dict[str, Any]) -> None:
     fetch.kafka(lab.archives, say, KAFKA_3 if lab.has_zookeeper else KAFKA_4)
     if not lab.identity.exists():
         age_identity.create_age_identity(lab.identity)
-    is_new = not lab.authority_dir.exists()
+    is_new = not lab.ca_dir.exists()
     _step("creating the CAs and the operator's age identity, unless they exist",
           *_STRONGBOX, "ca", "init", "-i", INVENTORY, quiet=True)  # fmt: skip
     if not is_new and any(_is_closed(lab, host) for host in lab.hosts() if lab.disks(host)):
@@ -430,7 +430,7 @@ def _is_newest(lab: Lab, name: str, operator: bool) -> bool:
     who = issued_client_certs.format_client_principal(name, operator)
     issued = {
         item.principal: item
-        for item in issued_client_certs.load_issued_cert_records(lab.authority_dir / "lab")
+        for item in issued_client_certs.load_issued_cert_records(lab.ca_dir / "lab")
     }
     if who not in issued:
         return True  # forgotten on purpose

@@ -62,7 +62,7 @@ def describe(lab: Lab, drive: HostDriver) -> dict[str, Any]:
             }
             for name, listener in CLIENTS.items()
         },
-        "authorities": str(lab.authority_dir),
+        "authorities": str(lab.ca_dir),
         "etc_hosts": str(lab.etc_hosts),
     }
 

@@ -368,8 +368,8 @@ def main() -> int:
         print(f"{found} of {arguments.messages} messages are in topic {arguments.topic}")
         return 0 if found == arguments.messages else 1
     if arguments.admin:
-        admin, copies = read_properties(arguments.admin), arguments.replicas
-        prepare(admin, arguments.topic, arguments.principal, arguments.partitions, copies)
+        admin, replicas = read_properties(arguments.admin), arguments.replicas
+        prepare(admin, arguments.topic, arguments.principal, arguments.partitions, replicas)
     report = run(
         client,
         arguments.topic,

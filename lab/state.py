@@ -265,7 +265,7 @@ class Lab:
     identity = _LabPath("custody-identity")
     #: Wrapped recovery keys and sealed header backups.
     records = _LabPath("custody")
-    authority_dir = _LabPath("ca")
+    ca_dir = _LabPath("ca")
     clients = _LabPath("clients")
     etc_hosts = _LabPath("hosts")
     #: Removed with the lab: audit.chain would compare a new lab's logs with an old one's reports.

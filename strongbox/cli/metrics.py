@@ -122,7 +122,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
 
 
 def _find_record(issuer: ClientCertIssuer) -> ClientIdentity | None:
-    return issued_client_certs.find_issued_cert_record(issuer.authorities.folder, *_PROMETHEUS)
+    return issued_client_certs.find_issued_cert_record(issuer.cas.folder, *_PROMETHEUS)
 
 
 def _require_trusted_options(
@@ -161,7 +161,7 @@ def _record_options(
     if issuer.records.is_listed(record):
         issuer.records.save(updated)
     else:  # only a new certificate makes it trusted
-        issued_client_certs.save_issued_cert_record(issuer.authorities.folder, updated)
+        issued_client_certs.save_issued_cert_record(issuer.cas.folder, updated)
 
 
 def _print_next_steps(

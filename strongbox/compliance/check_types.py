@@ -13,7 +13,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Any, NamedTuple
 
-#: Begins the line of `CheckResult.off` that records a reset of a host's audit checkpoints.
+#: Begins the line of `CheckResult.exemptions` that records a reset of a host's audit checkpoints.
 AUDIT_RESET_PREFIX = "audit_reset by "
 
 
@@ -59,20 +59,20 @@ class PassEvidence:
 class CheckResult:
     """The result of a compliance check on one host.
 
-    :param wrong: one line for each deviation found.
-    :param seen: what was examined, which the report shows as evidence of a pass. A non-empty string
-        counts as one examined object.
-    :param unclear: one line for each part that could not be evaluated.
-    :param off: one line for each setting that exempts a part from the check, starting with the
-        setting's name.
+    :param findings: one line for each deviation found.
+    :param evidence: what was examined, which the report shows as evidence of a pass. A non-empty
+        string counts as one examined object.
+    :param unknown: one line for each part that could not be evaluated.
+    :param exemptions: one line for each setting that exempts a part from the check, starting with
+        the setting's name.
     :param baseline: what the next verification compares this host with, whatever the outcome. With
         None, the report carries the previous baseline forward.
     """
 
-    wrong: Sequence[str]
-    seen: PassEvidence | str
-    unclear: Sequence[str] = ()
-    off: Sequence[str] = ()
+    findings: Sequence[str]
+    evidence: PassEvidence | str
+    unknown: Sequence[str] = ()
+    exemptions: Sequence[str] = ()
     baseline: Sequence[str] | None = None
 
 
@@ -81,26 +81,28 @@ class RoleCheck:
     """A check that is bound to one host, and ready to be evaluated. See `bind_checks`.
 
     :param ask: that function. Returns a `CheckResult`, or only the deviations, one line each.
-    :param seen: a description of what was examined, or a function that returns one; used if ``ask``
-        returns only deviations.
-    :param off: the setting that disables the check, if any.
+    :param evidence: a description of what was examined, or a function that returns one; used if
+        ``ask`` returns only deviations.
+    :param disabled_by: the setting that disables the check, if any.
     :param keeps_baseline: see `define_check`.
     """
 
     check: Check
     ask: Callable[[], CheckResult | Sequence[str]]
-    seen: str | Callable[[], PassEvidence | str] = ""
-    off: str = ""
+    evidence: str | Callable[[], PassEvidence | str] = ""
+    disabled_by: str = ""
     keeps_baseline: bool = True
 
     def evaluate(self) -> CheckResult:
-        if self.off:
+        if self.disabled_by:
             baseline = None if self.keeps_baseline else ()
-            return CheckResult((), "", off=(self.off,), baseline=baseline)
+            return CheckResult((), "", exemptions=(self.disabled_by,), baseline=baseline)
         outcome = self.ask()
         if isinstance(outcome, CheckResult):
             return outcome
-        return CheckResult(outcome, self.seen if isinstance(self.seen, str) else self.seen())
+        return CheckResult(
+            outcome, self.evidence if isinstance(self.evidence, str) else self.evidence()
+        )
 
 
 class HostCheck(NamedTuple):
@@ -109,8 +111,8 @@ class HostCheck(NamedTuple):
     check: Check
     judge: Callable[..., CheckResult]
     where: Callable[[Any], object]
-    off: Callable[[Any], str] = lambda _: ""
-    off_serves: tuple[str, ...] = ()
+    disabled_by: Callable[[Any], str] = lambda _: ""
+    serves_when_disabled: tuple[str, ...] = ()
     keeps_baseline: bool = True
 
 
@@ -119,25 +121,28 @@ def define_check(
     claim: str,
     *serves: str,
     where: Callable[[Any], object] = lambda _: True,
-    off: Callable[[Any], str] = lambda _: "",
-    off_serves: tuple[str, ...] = (),
+    disabled_by: Callable[[Any], str] = lambda _: "",
+    serves_when_disabled: tuple[str, ...] = (),
     keeps_baseline: bool = True,
 ) -> Callable[[Callable[..., CheckResult]], HostCheck]:
     """Return the decorator that makes a function a check.
 
-    The function's first argument is the declaration of a host, which *where* and *off* get too.
+    The function's first argument is the declaration of a host, which *where* and *disabled_by* get
+    too.
 
     :param claim: the statement that is true when the check passes.
     :param serves: codes of the compliance requirements for which the check is evidence.
     :param where: selects the hosts that the check applies to.
-    :param off: returns the setting that switches the check off, such as ``audit_siem is not set``,
-        or "". Reports still list such a check.
-    :param off_serves: the requirements that lack evidence while it is off, if other checks cover
-        the rest.
+    :param disabled_by: returns the setting that switches the check off, such as ``audit_siem is not
+        set``, or "". Reports still list such a check.
+    :param serves_when_disabled: the requirements that lack evidence while it is off, if other
+        checks cover the rest.
     :param keeps_baseline: whether its baseline is still valid after it was switched off.
     """
     check = Check(id, claim, serves)
-    return lambda judge: HostCheck(check, judge, where, off, off_serves, keeps_baseline)
+    return lambda judge: HostCheck(
+        check, judge, where, disabled_by, serves_when_disabled, keeps_baseline
+    )
 
 
 def collect_checks_from_modules(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:
@@ -152,11 +157,15 @@ def bind_checks(checks: Iterable[HostCheck], declared: object) -> list[RoleCheck
     bound = []
     for item in checks:
         if item.where(declared):
-            off = item.off(declared)
-            is_reduced = off and item.off_serves
-            check = replace(item.check, serves=item.off_serves) if is_reduced else item.check
+            disabled_by = item.disabled_by(declared)
+            is_reduced = disabled_by and item.serves_when_disabled
+            check = (
+                replace(item.check, serves=item.serves_when_disabled) if is_reduced else item.check
+            )
             ask = partial(item.judge, declared)
-            bound.append(RoleCheck(check, ask, off=off, keeps_baseline=item.keeps_baseline))
+            bound.append(
+                RoleCheck(check, ask, disabled_by=disabled_by, keeps_baseline=item.keeps_baseline)
+            )
     return bound
 
 

@@ -549,16 +549,16 @@ class RequirementCoverage(NamedTuple):
 
 
 def map_checks_to_requirements(
-    texts: Iterable[str], checks: Iterable[Check]
+    frameworks: Iterable[str], checks: Iterable[Check]
 ) -> dict[str, list[RequirementCoverage]]:
     """Return the requirements that the checks are evidence for, by the full name of each framework.
 
     Requirements without any such check are omitted.
 
-    :param texts: the frameworks, as keys of `FRAMEWORKS`.
+    :param frameworks: the frameworks, as keys of `FRAMEWORKS`.
     """
     all_checks, coverage = list(checks), dict[str, list[RequirementCoverage]]()
-    for name in (name for text in texts for name in FRAMEWORKS[text]):
+    for name in (name for text in frameworks for name in FRAMEWORKS[text]):
         for code, requirement in REQUIREMENTS.items():
             if requirement.text != name:
                 continue

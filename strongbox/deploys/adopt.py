@@ -113,13 +113,13 @@ def _run_phase_after_partition_move(cluster: Cluster, phase: Phase) -> None:
         controller.remove_quorum_voters(*vote_arguments)
         return
     if phase is Phase.SHARED:
-        ours, taken = (
+        new_ids, taken = (
             declared_controller_ids(cluster),
             require_adopted_cluster(cluster).used_node_ids,
         )
-        controller.prepare_quorum_for_new_voters(quorum, ours, taken, first=not shared)
+        controller.prepare_quorum_for_new_voters(quorum, new_ids, taken, first=not shared)
     elif phase is Phase.MOVED and shared:
-        controller.remove_quorum_voters(*vote_arguments, of_ours=True)
+        controller.remove_quorum_voters(*vote_arguments, remove_new=True)
     elif phase is Phase.ALONE and controllers:
         unregister_removed_brokers(
             once_per_run("brokers that left", lambda: placement_after_takeover(cluster)),

@@ -41,16 +41,16 @@ def require_fact(value: T | None, what: str) -> T:
     return value
 
 
-def read_cached_or_recheck(question: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
+def read_cached_or_recheck(query: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
     """Return the cached result of a query to the current host; if it shows that a change is needed,
     query the host again to be sure.
 
     :param what: describes the query in an error message.
     :param due: returns whether a result means that the host needs a change.
     """
-    cached = peek_cached_result(question)
+    cached = peek_cached_result(query)
     return (
-        require_fact(query_fresh_before_change(question), what)
+        require_fact(query_fresh_before_change(query), what)
         if cached is None or due(cached)
         else cached
     )

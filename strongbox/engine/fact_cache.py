@@ -65,13 +65,13 @@ class HostQuery(Generic[T]):
 
 
 def make_probe_query(
-    function: Callable[..., T], *arguments: Any, blank: T, limit_s: int = DEFAULT_LIMIT_S
+    function: Callable[..., T], *arguments: Any, on_new_host: T, limit_s: int = DEFAULT_LIMIT_S
 ) -> HostQuery[T]:
     """Return a query that calls a function on a host and has its return value as the result.
 
-    :param blank: the result to assume for a new host, which has no Python yet.
+    :param on_new_host: the result to assume for a new host, which has no Python yet.
     """
-    return make_call_query(Probe(function, arguments, blank, limit_s=limit_s))
+    return make_call_query(Probe(function, arguments, on_new_host, limit_s=limit_s))
 
 
 def make_call_query(call: HostCall[T]) -> HostQuery[T]:
@@ -188,7 +188,7 @@ def get_prefetched(call: HostCall[T], name: str) -> T | None:
     return entry.answer if entry else None
 
 
-def get_cached_or_query(question: HostQuery[T], name: str = "") -> T | None:
+def get_cached_or_query(query: HostQuery[T], name: str = "") -> T | None:
     """Return a query's cached result, or run the query if there is none. None means it could not be
     read.
 
@@ -197,31 +197,31 @@ def get_cached_or_query(question: HostQuery[T], name: str = "") -> T | None:
     name = name or host.name
     cache = _get_fact_cache()
     with cache.locks.setdefault(name, RLock()):
-        if (entry := cache.find(name, question)) is None and not cache.changed:
-            _prefetch_registered_queries(name, question, cache)
-            entry = cache.find(name, question)
+        if (entry := cache.find(name, query)) is None and not cache.changed:
+            _prefetch_registered_queries(name, query, cache)
+            entry = cache.find(name, query)
         if entry is None:
-            return query_uncached(question, name)
+            return query_uncached(query, name)
     answer: T | None = entry.answer
     return answer
 
 
-def query_fresh_before_change(question: HostQuery[T], name: str = "") -> T | None:
+def query_fresh_before_change(query: HostQuery[T], name: str = "") -> T | None:
     """Return a host query's result, reading it again unless it was read during the current pyinfra
     operation.
 
     While pyinfra is only planning, any cached result is used. None means that it could not be read.
     """
     name = name or host.name
-    entry = _get_fact_cache().find(name, question)
+    entry = _get_fact_cache().find(name, query)
     if not state.is_executing or entry is None or entry.step == _current_operation_hash():
-        return get_cached_or_query(question, name)
-    return query_uncached(question, name)
+        return get_cached_or_query(query, name)
+    return query_uncached(query, name)
 
 
-def peek_cached_result(question: HostQuery[T]) -> T | None:
+def peek_cached_result(query: HostQuery[T]) -> T | None:
     """Return the current host's cached result of a query, or None. It never contacts the host."""
-    entry = _get_fact_cache().find(host.name, question)
+    entry = _get_fact_cache().find(host.name, query)
     return entry.answer if entry else None
 
 
@@ -247,10 +247,10 @@ def clear_fact_cache() -> None:
         cache.changed, cache.changing = True, _current_operation_hash()
 
 
-def query_uncached(question: HostQuery[T], name: str) -> T | None:
+def query_uncached(query: HostQuery[T], name: str) -> T | None:
     """Run a query on the named host now, and cache the result. None means it could not be read."""
-    answer = question.run_on(inventory.get_host(name))
-    _get_fact_cache().store(name, question, answer)
+    answer = query.run_on(inventory.get_host(name))
+    _get_fact_cache().store(name, query, answer)
     return answer
 
 
@@ -266,9 +266,7 @@ def _prefetch_registered_queries(name: str, query: HostQuery[Any], cache: _FactC
     if len(missing) > 1:
         payload = CallPayload([_as_call(item)[0] for item in missing])
         use_ssh_channel(inventory.get_host(name))
-        results = inventory.get_host(name).get_fact(
-            BatchedQueries, questions=missing, _stdin=payload
-        )
+        results = inventory.get_host(name).get_fact(BatchedQueries, queries=missing, _stdin=payload)
         for item, answer in zip(missing, results or (), strict=False):
             cache.store(name, item, answer)
 
@@ -291,12 +289,12 @@ class BatchedQueries(FactBase[list[Any] | None]):
 
     An incomplete or unparsable result becomes None. That query is later run alone, and reports why.
 
-    + questions: probes, and facts that are shell commands
+    + queries: probes, and facts that are shell commands
     """
 
     @override
-    def command(self, questions: Sequence[HostQuery[Any]]) -> StringCommand:
-        self.calls, self.facts = zip(*map(_as_call, questions), strict=True)
+    def command(self, queries: Sequence[HostQuery[Any]]) -> StringCommand:
+        self.calls, self.facts = zip(*map(_as_call, queries), strict=True)
         return CallCommand(*self.calls)
 
     @override

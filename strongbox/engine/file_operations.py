@@ -52,7 +52,9 @@ def _show_file_diffs(steps: list[PathChange]) -> None:
         if step.write and isinstance(step.item, ManagedFile)
     }
     readable = [file.path for file, present in changed.items() if present and not file.secret]
-    query = make_probe_query(read_files_masking_secrets, readable, blank=dict[str, list[str]]())
+    query = make_probe_query(
+        read_files_masking_secrets, readable, on_new_host=dict[str, list[str]]()
+    )
     old = (
         require_fact(query_uncached(query, host.name), "the files that change") if readable else {}
     )

@@ -22,14 +22,14 @@ from strongbox.engine.host.text_file_probes import probe_properties_file
 
 def make_paths_probe(paths: Sequence[str]) -> HostQuery[dict[str, PathState]]:
     nothing = dict.fromkeys(paths, PathState(PathKind.ABSENT))
-    return make_probe_query(probe_paths, [*paths], blank=nothing)
+    return make_probe_query(probe_paths, [*paths], on_new_host=nothing)
 
 
 def make_properties_probe(file: str, names: Sequence[str]) -> HostQuery[dict[str, str]]:
     """Return the query for the named keys of a properties file; its result is empty without the
     file.
     """
-    return make_probe_query(probe_properties_file, file, [*names], blank={})
+    return make_probe_query(probe_properties_file, file, [*names], on_new_host={})
 
 
 def get_path_states(

@@ -23,16 +23,16 @@ T = TypeVar("T")
 class Probe(HostCall[T]):
     """A call that changes nothing.
 
-    :param blank: the result assumed for a new host, which has no Python yet. Used only for
+    :param on_new_host: the result assumed for a new host, which has no Python yet. Used only for
         planning.
     """
 
-    blank: T = field(repr=False)
+    on_new_host: T = field(repr=False)
 
     @override
     def parse_result(self, line: str) -> T | HostCallError:
         if line == NEW_HOST and not state.is_executing:
-            return self.blank
+            return self.on_new_host
         return super().parse_result(line)
 
 

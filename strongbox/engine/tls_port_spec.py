@@ -14,7 +14,7 @@ class Listener:
     """A port that is meant to be open, and the TLS requirements that it must enforce.
 
     :param protocol: ``kafka``, `LOGIN` for Kafka with SASL, ``zookeeper``, ``quorum`` or ``https``.
-    :param authority: the CA whose certificates it presents and trusts.
+    :param ca_name: the CA whose certificates it presents and trusts.
     :param name: the name that its users know.
     :param protocols: the TLS versions that it may accept, such as ``TLSv1.3``.
     :param certificate: it requires a client certificate.
@@ -27,7 +27,7 @@ class Listener:
 
     port: int
     protocol: str
-    authority: str
+    ca_name: str
     name: str = ""
     protocols: tuple[str, ...] = ("TLSv1.3",)
     certificate: bool = True

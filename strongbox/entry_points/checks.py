@@ -48,8 +48,8 @@ def make_files_check(role: str, wanted: Files) -> RoleCheck:
             changes = plan_path_changes(wanted, get_path_states([item.path for item in wanted]))
         except PlanError as error:
             return CheckResult([str(error)], "")
-        wrong = [f"{step.item.path} needs a change: {step.reason}" for step in changes]
-        return CheckResult(wrong, PassEvidence(len(wanted), f"{len(wanted)} files and folders"))
+        findings = [f"{step.item.path} needs a change: {step.reason}" for step in changes]
+        return CheckResult(findings, PassEvidence(len(wanted), f"{len(wanted)} files and folders"))
 
     return RoleCheck(Check(f"{role}.files", "The role's files are as declared", ()), compare)
 

@@ -159,7 +159,9 @@ def _refuse_foreign_folders(unit: str, seen: ObservedService | None, folders: li
 def _scan_files(seen: ObservedService | None, folders: list[str]) -> FileScan:
     if not (seen and folders):  # an earlier operation of this run may install the service
         return FileScan()
-    query = make_probe_query(probe_private_files, folders, seen.user, seen.group, blank=FileScan())
+    query = make_probe_query(
+        probe_private_files, folders, seen.user, seen.group, on_new_host=FileScan()
+    )
     return require_fact(query_fresh_before_change(query), "file permissions")
 
 
@@ -228,14 +230,14 @@ def _check_unit(unit: str) -> CheckResult:
 
 def _check_files(unit: str, folders: list[str]) -> CheckResult:
     if not folders:
-        return CheckResult((), "", off=("folders is empty",))
+        return CheckResult((), "", exemptions=("folders is empty",))
     if (seen := observe_service(unit)) is None:
         raise InspectionError(f"there is no unit {unit}.service")
     _refuse_foreign_folders(unit, seen, folders)
     scan = _scan_files(seen, folders)
-    wrong = [*_list_missing_folders(folders), *scan.problems, *map(_explain_shared, scan.shared)]
-    wrong += [f"{path} is not private to {seen.user}" for path in scan.repairable]
+    findings = [*_list_missing_folders(folders), *scan.problems, *map(_explain_shared, scan.shared)]
+    findings += [f"{path} is not private to {seen.user}" for path in scan.repairable]
     examined = f"{scan.count} files and folders in {', '.join(folders)}"
     if scan.left_out:
         examined += f"; not root's files behind the links {', '.join(scan.left_out)}"
-    return CheckResult(wrong, PassEvidence(scan.count, examined))
+    return CheckResult(findings, PassEvidence(scan.count, examined))

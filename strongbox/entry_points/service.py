@@ -32,7 +32,9 @@ NEW_VOLUMES = "volumes to set up"
 
 def observe_service(unit: str) -> ObservedService | None:
     """Return the state of a service on the current host, or None if it has no unit."""
-    query = make_probe_query(probe_service, unit, [*NO_JVM_DUMPS], blank=list[ObservedService]())
+    query = make_probe_query(
+        probe_service, unit, [*NO_JVM_DUMPS], on_new_host=list[ObservedService]()
+    )
     return next(iter(require_fact(query_fresh_before_change(query), f"{unit}.service")), None)
 
 
@@ -41,9 +43,9 @@ def observe_folder(path: str, group: str, follows_links: bool = True) -> Observe
 
     :raises OperationError: if it is on a closed volume, or is not a folder.
     """
-    blank = ObservedFolder(PathKind.ABSENT)
+    on_new_host = ObservedFolder(PathKind.ABSENT)
     query = make_probe_query(
-        probe_folder, path, group, DECLARED, CA_SIGNED, follows_links, blank=blank
+        probe_folder, path, group, DECLARED, CA_SIGNED, follows_links, on_new_host=on_new_host
     )
     seen = require_fact(query_fresh_before_change(query), path)
     # `encrypted_volumes` has refused closed volumes, so this is one that it is about to set up.
@@ -72,7 +74,7 @@ def observe_safe_folder(path: str, group: str) -> ObservedFolder:
 
 def list_group_warnings(group: str) -> list[str]:
     """Return a warning if several accounts are in the group that may read the private keys."""
-    query = make_probe_query(list_group_members, group, blank=list[str]())
+    query = make_probe_query(list_group_members, group, on_new_host=list[str]())
     members = require_fact(query_fresh_before_change(query), f"the group {group}")
     if len(members) < 2:
         return []

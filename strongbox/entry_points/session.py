@@ -171,7 +171,9 @@ def _open_session(target: Any, exclusive: bool) -> None:
     _secure_connection(target)
     lock_single_host(target, exclusive)
     host_distro()  # refuses an unsupported one
-    if not require_fact(get_cached_or_query(make_probe_query(has_python, blank=False)), "Python"):
+    if not require_fact(
+        get_cached_or_query(make_probe_query(has_python, on_new_host=False)), "Python"
+    ):
         raise host_error("python3 is needed to inspect it: install that in an earlier run")
 
 

@@ -310,27 +310,31 @@ class Cluster:
         added.
         """
         node = self.any_host
-        rights = dict(node.access.acls)
+        principal_acls = dict(node.access.acls)
         for topic, item in node.messages.topics.items():
             for name in item.writers:
-                rights[name] = rights.get(name, PrincipalAcls()).with_more_acls(produces=[topic])
+                principal_acls[name] = principal_acls.get(name, PrincipalAcls()).with_more_acls(
+                    produces=[topic]
+                )
             for name in item.readers:
-                rights[name] = rights.get(name, PrincipalAcls()).with_more_acls(
+                principal_acls[name] = principal_acls.get(name, PrincipalAcls()).with_more_acls(
                     consumes=[topic, *item.mirrors]
                 )
         for name, connector in self.all_connectors.items():
             more = acls.connector_acls(name, connector, worker_group_id(self.name))
-            rights[name] = rights.get(name, PrincipalAcls(groups=())).with_more_acls(
-                connector.produces, connector.consumes, more
-            )
+            principal_acls[name] = principal_acls.get(
+                name, PrincipalAcls(groups=())
+            ).with_more_acls(connector.produces, connector.consumes, more)
         if self.connect_workers:
-            rights[PRINCIPAL] = rights.get(PRINCIPAL, PrincipalAcls()).with_more_acls(
-                may=worker_acls(self.name)
-            )
+            principal_acls[PRINCIPAL] = principal_acls.get(
+                PRINCIPAL, PrincipalAcls()
+            ).with_more_acls(may=worker_acls(self.name))
             sources = [name for name, item in self.all_connectors.items() if not item.is_sink]
             super_users = self.kafka.super_user_names if self.kafka else ()
-            rights = add_connect_deny_acls(rights, worker_group_id(self.name), sources, super_users)
-        return node.access.model_copy(update={"acls": rights})
+            principal_acls = add_connect_deny_acls(
+                principal_acls, worker_group_id(self.name), sources, super_users
+            )
+        return node.access.model_copy(update={"acls": principal_acls})
 
     @property
     def evidence_dir(self) -> str:
@@ -721,10 +725,10 @@ def _connector_problems(cluster: Cluster) -> list[str]:
         node.connectors != cluster.connector_settings for node in cluster.connect_workers.values()
     ):
         return ["connectors… differ between workers: set them once, for the group connect"]
-    problems, rights = [], cluster.access_settings.acls
+    problems, acls = [], cluster.access_settings.acls
     for name in cluster.all_connectors:
         try:
-            rights[name].to_kafka_acls(name)
+            acls[name].to_kafka_acls(name)
         except ValueError as error:
             problems.append(f"connectors: {name}: {error}")
     return problems

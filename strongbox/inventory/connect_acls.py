@@ -18,7 +18,7 @@ _HARMLESS = ("DESCRIBE", "DESCRIBE_CONFIGS")
 
 
 def add_connect_deny_acls(
-    rights: Mapping[str, PrincipalAcls],
+    principal_acls: Mapping[str, PrincipalAcls],
     group: str,
     sources: Collection[str],
     super_users: Collection[str],
@@ -28,8 +28,8 @@ def add_connect_deny_acls(
     :param group: the workers' group.
     :param sources: the source connectors, each of which owns one offsets topic.
     """
-    result = dict(rights)
-    for name, application in rights.items():
+    result = dict(principal_acls)
+    for name, application in principal_acls.items():
         if name == PRINCIPAL or name in super_users:
             continue
         try:

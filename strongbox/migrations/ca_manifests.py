@@ -71,23 +71,23 @@ class CaManifest:
     ``signed`` is None if the CA has no manifest file.
     """
 
-    authorities: ClusterCas
+    cas: ClusterCas
     name: CaName
     now: datetime.datetime
     signed: SignedStatement | None
 
     @property
     def path(self) -> Path:
-        return manifest_path(self.authorities.folder, self.name)
+        return manifest_path(self.cas.folder, self.name)
 
     @property
     def generations(self) -> tuple[CertificateAuthority, ...]:
-        return self.authorities.generations[self.name]
+        return self.cas.generations[self.name]
 
     @property
     def trusted_generations(self) -> list[CertificateAuthority]:
         """The CA's generations that belong in truststores."""
-        certificates = self.authorities.trusted_certificates(self.name, self.now)
+        certificates = self.cas.trusted_certificates(self.name, self.now)
         return [item for item in self.generations if item.certificate in certificates]
 
     @property
@@ -102,8 +102,8 @@ class CaManifest:
         """The CA generations that must sign: the issuing one, unless its key is lost, and any
         successor.
         """
-        successor = self.authorities.get_pending_successor(self.name)
-        issuing = self.authorities.get_newest_at_rotation_stage(self.name, RotationStage.ISSUING)
+        successor = self.cas.get_pending_successor(self.name)
+        issuing = self.cas.get_newest_at_rotation_stage(self.name, RotationStage.ISSUING)
         if successor and issuing in self.lost_key_generations:
             return [successor]
         return [issuing, successor] if successor else [issuing]
@@ -125,13 +125,13 @@ class CaManifest:
         }
         if self.name is not CaName.CLIENTS:
             return own | lost
-        folder = self.authorities.folder
+        folder = self.cas.folder
         return own | lost | trust_anchor.list_root_and_writer_entries(folder, self.now)
 
     def authenticate(self, keyring: CaKeyring) -> None:
         """Raise unless the manifest covers the CA's files, and the CA's keys prove it."""
         if not self.signed:
-            proven = ca_key_proof.prove_ca_by_keys(self.authorities, self.name, keyring, self.now)
+            proven = ca_key_proof.prove_ca_by_keys(self.cas, self.name, keyring, self.now)
             if any(map(keyring.get_key_binding_label, proven)):  # labels came with the manifests
                 raise TrustError(
                     f"{self.path} is missing, though this CA directory was signed: {_REMEDY}"
@@ -144,25 +144,25 @@ class CaManifest:
             )
         try:
             for signer in self.generations_that_must_sign:
-                ca_key_proof.prove_generation_by_key(signer, self.authorities.cluster, keyring)
+                ca_key_proof.prove_generation_by_key(signer, self.cas.cluster, keyring)
         except KeyMissingError as error:
             raise KeyMissingError(
                 f"{error}. If it is lost, replace it with the release that wrote this CA directory"
             ) from None
 
 
-def load_manifest(authorities: ClusterCas, name: CaName, now: datetime.datetime) -> CaManifest:
+def load_manifest(cas: ClusterCas, name: CaName, now: datetime.datetime) -> CaManifest:
     """Read a CA's manifest and verify its signatures, without comparing it with the directory."""
     path, previous = (
-        manifest_path(authorities.folder, name),
-        backup_manifest_path(authorities.folder, name),
+        manifest_path(cas.folder, name),
+        backup_manifest_path(cas.folder, name),
     )
     try:
-        return _read_and_verify_manifest(path, authorities, name, now)
+        return _read_and_verify_manifest(path, cas, name, now)
     except TrustError:
         if not (previous.exists() and _has_lost_key_entry(path)):
             raise
-        return _read_and_verify_manifest(previous, authorities, name, now)
+        return _read_and_verify_manifest(previous, cas, name, now)
 
 
 def _has_lost_key_entry(path: Path) -> bool:
@@ -175,12 +175,12 @@ def _has_lost_key_entry(path: Path) -> bool:
 
 
 def _read_and_verify_manifest(
-    path: Path, authorities: ClusterCas, name: CaName, now: datetime.datetime
+    path: Path, cas: ClusterCas, name: CaName, now: datetime.datetime
 ) -> CaManifest:
     try:
         signed = parse_signed_statement(read_file(path))
     except FileNotFoundError:
-        return CaManifest(authorities, name, now, None)
+        return CaManifest(cas, name, now, None)
     except OSError as error:
         raise TrustError(
             f"{path}: {error.strerror}: make this CA manifest readable, or restore it from Git or "
@@ -188,9 +188,9 @@ def _read_and_verify_manifest(
         ) from None
     except ValueError:
         raise TrustError(f"{path} is damaged: {_REMEDY}") from None
-    if signed.type != format_manifest_type(authorities.cluster, name):
+    if signed.type != format_manifest_type(cas.cluster, name):
         raise TrustError(f"{path} is of type {signed.type!r}, not this CA's manifest: {_REMEDY}")
-    manifest = CaManifest(authorities, name, now, signed)
+    manifest = CaManifest(cas, name, now, signed)
     for signer in manifest.generations_that_must_sign:
         if not signed.is_signed_by(signer.certificate):
             raise TrustError(

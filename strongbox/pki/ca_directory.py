@@ -158,16 +158,16 @@ class CaDirectory:
             ) from None
 
 
-def reject_inconsistent_ca_stages(authorities: ClusterCas, name: CaName) -> None:
+def reject_inconsistent_ca_stages(cas: ClusterCas, name: CaName) -> None:
     """Raise TrustError if a CA's generations have keys or stages that no rotation can
     produce.
     """
     issuing, newest = (
-        authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING),
-        authorities.generations[name][-1],
+        cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING),
+        cas.generations[name][-1],
     )
     by_key: dict[str, CertificateAuthority] = {}
-    for ca in authorities.generations[name]:
+    for ca in cas.generations[name]:
         first = by_key.setdefault(private_keys.spki_sha256(ca.certificate), ca)
         if first is not ca:
             raise TrustError(

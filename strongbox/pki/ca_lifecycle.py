@@ -225,7 +225,7 @@ def _make_write_error(error: OSError, folder: Path) -> CaError:
 
 
 def create_next_ca_generation(
-    authorities: ClusterCas,
+    cas: ClusterCas,
     name: CaName,
     passphrase: Passphrase | CaKeyring,
     now: datetime.datetime,
@@ -241,19 +241,19 @@ def create_next_ca_generation(
 
     :param lost: IDs of CA generations whose private keys are lost.
     """
-    folder, cluster, keyring = authorities.folder, authorities.cluster, _as_keyring(passphrase)
-    successor = authorities.get_pending_successor(name)
-    issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
+    folder, cluster, keyring = cas.folder, cas.cluster, _as_keyring(passphrase)
+    successor = cas.get_pending_successor(name)
+    issuing = cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
     if successor and successor.id in lost:
         # Hosts may trust it already, so it is replaced like the generation before it.
         issuing, successor = successor, None
     if successor and issuing.id not in lost:
         return successor
-    lost_cas = [item for item in authorities.generations[name] if item.id in lost]
+    lost_cas = [item for item in cas.generations[name] if item.id in lost]
     losses = [f"lost {item.id}" for item in lost_cas]
     if issuing not in lost_cas:
         keyring.get_private_key(issuing)  # all keys must share one passphrase
-    directory = CaDirectory(authorities, keyring, now)
+    directory = CaDirectory(cas, keyring, now)
     directory.authenticate()
 
     def record(made: CertificateAuthority) -> None:
@@ -265,8 +265,8 @@ def create_next_ca_generation(
 
     if not successor:
         if not keyring.service and (issuing.reference or issuing in lost_cas):
-            _check_passphrase(authorities, keyring, lost)
-        number = authorities.generations[name][-1].generation + 1
+            _check_passphrase(cas, keyring, lost)
+        number = cas.generations[name][-1].generation + 1
         successor = _create_ca_generation(
             folder,
             cluster,
@@ -288,29 +288,27 @@ def _as_keyring(given: Passphrase | CaKeyring) -> CaKeyring:
     return given if isinstance(given, CaKeyring) else CaKeyring(lambda: given)
 
 
-def _check_passphrase(authorities: ClusterCas, keyring: CaKeyring, lost: Collection[str]) -> None:
+def _check_passphrase(cas: ClusterCas, keyring: CaKeyring, lost: Collection[str]) -> None:
     """Require a strong passphrase that decrypts every CA key file in use.
 
     All keys must share one passphrase: a second one would go unnoticed until a key is needed.
     """
     require_strong_passphrase(keyring.get_passphrase())
-    for item in authorities.all_generations():
+    for item in cas.all_generations():
         if not item.reference and item.stage is not RotationStage.RETIRED and item.id not in lost:
             keyring.get_private_key(item)
 
 
-def set_rotation_stage(
-    authority: CertificateAuthority, stage: RotationStage
-) -> CertificateAuthority:
+def set_rotation_stage(ca: CertificateAuthority, stage: RotationStage) -> CertificateAuthority:
     """Record a CA generation's new rotation stage by atomically renaming its certificate file."""
     confirm_before_change()
-    after = replace(authority, stage=stage)
+    after = replace(ca, stage=stage)
     try:
-        authority.path.rename(after.path)
-        atomic_write.sync_folder(authority.path.parent)
+        ca.path.rename(after.path)
+        atomic_write.sync_folder(ca.path.parent)
     except OSError as error:
         raise CaError(
-            f"{authority.path}: {error.strerror}: the CA rotation cannot rename this file; make "
+            f"{ca.path}: {error.strerror}: the CA rotation cannot rename this file; make "
             "the CA directory writable, then run again"
         ) from None
     return after

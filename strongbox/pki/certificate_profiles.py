@@ -89,7 +89,7 @@ class LeafSpec:
     client-only certificate may lack.
     """
 
-    authority: CaName
+    ca_name: CaName
     common_name: str
     unit: str
     organization: str
@@ -140,7 +140,7 @@ class IssuedLeaf:
 
 
 def _host_cert_spec(
-    authority: CaName,
+    ca_name: CaName,
     unit: str,
     cluster: str,
     hostname: str,
@@ -155,7 +155,7 @@ def _host_cert_spec(
     """
     usages = (SERVER_AUTH, CLIENT_AUTH) if logs_in else (SERVER_AUTH,)
     names = (hostname, *extra_names)
-    return LeafSpec(authority, hostname, unit, cluster, usages, names, tuple(addresses))
+    return LeafSpec(ca_name, hostname, unit, cluster, usages, names, tuple(addresses))
 
 
 # An ensemble member: server for brokers, server and client for the other members.
@@ -186,7 +186,7 @@ def node_exporter_cert_spec(cluster: str, hostname: str) -> LeafSpec:
     common name, as the certificate has a DNS SAN.
     """
     return LeafSpec(
-        authority=CaName.CLUSTER,
+        ca_name=CaName.CLUSTER,
         common_name=hostname,
         unit="metrics",
         organization=cluster,
@@ -213,8 +213,8 @@ def zookeeper_client_cert_spec(cluster: str) -> LeafSpec:
     return LeafSpec(CaName.ZOOKEEPER, "brokers", "brokers", cluster, (CLIENT_AUTH,))
 
 
-def _client_cert_spec(authority: CaName, unit: str, cluster: str, name: str) -> LeafSpec:
-    return LeafSpec(authority, name, unit, cluster, (CLIENT_AUTH,), backdated=BACKDATED)
+def _client_cert_spec(ca_name: CaName, unit: str, cluster: str, name: str) -> LeafSpec:
+    return LeafSpec(ca_name, name, unit, cluster, (CLIENT_AUTH,), backdated=BACKDATED)
 
 
 # An application that uses the CLIENT listener as ``User:<name>``.

@@ -286,10 +286,9 @@ class ClusterCas:
         newest first.
         """
         return tuple(
-            authority.certificate
-            for authority in reversed(self.generations[name])
-            if authority.stage is not RotationStage.RETIRED
-            and now <= authority.certificate.not_valid_after_utc
+            ca.certificate
+            for ca in reversed(self.generations[name])
+            if ca.stage is not RotationStage.RETIRED and now <= ca.certificate.not_valid_after_utc
         )
 
 
@@ -491,36 +490,32 @@ class CaKeyring:
             self._passphrase = self._passphrase or self._read()
             return self._passphrase
 
-    def get_private_key(self, authority: CertificateAuthority) -> PrivateKey:
+    def get_private_key(self, ca: CertificateAuthority) -> PrivateKey:
         """Return the CA's private key, opened on first use and checked against the CA's
         certificate.
         """
-        path = authority.key_path
+        path = ca.key_path
         with self._lock:
             if path not in self._keys:
                 try:
-                    self._keys[path], self._labels[path] = self._open_key_with_label(authority)
+                    self._keys[path], self._labels[path] = self._open_key_with_label(ca)
                 except (WrongPassphraseError, KeyServiceError) as error:
                     self._keys[path] = error
             key = self._keys[path]
             if isinstance(key, OperatorError):
                 raise type(key)(str(key))
-            if private_keys.spki_sha256(key) != private_keys.spki_sha256(authority.certificate):
+            if private_keys.spki_sha256(key) != private_keys.spki_sha256(ca.certificate):
                 raise CaError(
-                    f"{path} is not the key of its certificate {authority.path.name}: restore both "
+                    f"{path} is not the key of its certificate {ca.path.name}: restore both "
                     "from the same backup"
                 )
             return key
 
-    def _open_key_with_label(self, authority: CertificateAuthority) -> tuple[PrivateKey, str]:
-        path = authority.key_path
-        if authority.reference:
-            key = authority.reference.open_verified_signing_key(
-                self.services, authority.certificate.public_key()
-            )
-            return key, format_ca_key_binding_label(
-                path.parent.name, authority.name, authority.generation
-            )
+    def _open_key_with_label(self, ca: CertificateAuthority) -> tuple[PrivateKey, str]:
+        path = ca.key_path
+        if ca.reference:
+            key = ca.reference.open_verified_signing_key(self.services, ca.certificate.public_key())
+            return key, format_ca_key_binding_label(path.parent.name, ca.name, ca.generation)
         if not self._accepts_files:
             raise KeyFileRefusedError(
                 f"{path} is a key file, but tls_ca_key_service is set: if you are moving this CA "
@@ -529,50 +524,50 @@ class CaKeyring:
             )
         return decrypt_ca_key_with_label(path, self.get_passphrase())
 
-    def get_key_binding_label(self, authority: CertificateAuthority) -> str:
+    def get_key_binding_label(self, ca: CertificateAuthority) -> str:
         """Open a CA's private key, and return the label that ties it to its cluster, CA and CA
         generation; empty for keys of older releases.
         """
-        self.get_private_key(authority)
-        return self._labels.get(authority.key_path, "")
+        self.get_private_key(ca)
+        return self._labels.get(ca.key_path, "")
 
     def issue_certificate(
         self,
         spec: LeafSpec,
-        authority: CertificateAuthority,
+        ca: CertificateAuthority,
         lifetime: datetime.timedelta,
         now: datetime.datetime,
     ) -> IssuedLeaf:
-        """Issue a leaf certificate with a new key from *authority*, which must be the CA that
+        """Issue a leaf certificate with a new key from *ca*, which must be the CA that
         *spec* names.
         """
-        issuer = _require_issuer(spec, authority, now)
-        return issue_leaf_certificate(spec, issuer, self.get_private_key(authority), lifetime, now)
+        issuer = _require_issuer(spec, ca, now)
+        return issue_leaf_certificate(spec, issuer, self.get_private_key(ca), lifetime, now)
 
     def issue_certificate_for_key(
         self,
         spec: LeafSpec,
         public_key: PublicKey,
-        authority: CertificateAuthority,
+        ca: CertificateAuthority,
         lifetime: datetime.timedelta,
         now: datetime.datetime,
     ) -> x509.Certificate:
         """Like `issue_certificate`, but for a given key, whose type and size the caller checks."""
-        issuer = _require_issuer(spec, authority, now)
-        issuer_key = self.get_private_key(authority)
+        issuer = _require_issuer(spec, ca, now)
+        issuer_key = self.get_private_key(ca)
         return issue_leaf_for_key(spec, public_key, issuer, issuer_key, lifetime, now)
 
 
 def _require_issuer(
-    spec: LeafSpec, authority: CertificateAuthority, now: datetime.datetime
+    spec: LeafSpec, ca: CertificateAuthority, now: datetime.datetime
 ) -> x509.Certificate:
     """Return a CA's certificate, if that CA may issue *spec* now."""
-    if authority.name is not spec.authority:
+    if ca.name is not spec.ca_name:
         raise CertificateIssueError(
-            f"a certificate of {spec.authority} was requested from the CA {authority.name}: "
+            f"a certificate of {spec.ca_name} was requested from the CA {ca.name}: "
             "this is a bug in strongbox, please report it"
         )
-    return authority.require_within_validity(now).certificate
+    return ca.require_within_validity(now).certificate
 
 
 def format_ca_key_binding_label(cluster: str, name: CaName, generation: int) -> str:

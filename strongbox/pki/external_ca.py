@@ -321,14 +321,14 @@ def _format_verification_error(error: VerificationError) -> str:
     return text.partition(" (encountered processing")[0]
 
 
-def read_external_roots(authorities: Path, now: datetime.datetime) -> Chain:
+def read_external_roots(ca_dir: Path, now: datetime.datetime) -> Chain:
     """Return the unexpired external root CAs in ``trusted.pem``, which applications must trust.
 
     Returns an empty tuple if the file does not exist.
 
-    :param authorities: the cluster's CA directory.
+    :param ca_dir: the cluster's CA directory.
     """
-    path = authorities / FOLDER / ROOTS
+    path = ca_dir / FOLDER / ROOTS
     try:
         certificates = keystores.parse_certificates_any_format(read_file(path))
     except FileNotFoundError:
@@ -392,7 +392,7 @@ def _is_ca_certificate(certificate: x509.Certificate) -> bool:
 
 
 def load_external_ca_csr_exchange(
-    authorities: Path,
+    ca_dir: Path,
     hostname: str,
     identities: Sequence[ClientIdentity],
     now: datetime.datetime,
@@ -401,11 +401,11 @@ def load_external_ca_csr_exchange(
     """Load the external CA's root certificates, and return the object that tracks a host's CSR and
     the CA's response.
 
-    :param authorities: the cluster's CA directory.
+    :param ca_dir: the cluster's CA directory.
     :raises ExternalCaError: if there is no valid root.
     """
-    folder = authorities / FOLDER
-    trusted = read_external_roots(authorities, now)
+    folder = ca_dir / FOLDER
+    trusted = read_external_roots(ca_dir, now)
     if not trusted:
         raise ExternalCaError(
             f"tls_client_issuer is 'external', but {folder / ROOTS} has no valid root: put the "

@@ -98,7 +98,7 @@ def _list_client_subtrees(own: x509.Certificate) -> list[x509.DirectoryName]:
     return [
         x509.DirectoryName(name)
         for spec, name in subtrees.items()
-        if ca_name.startswith(f"{cluster} {spec.authority} ")
+        if ca_name.startswith(f"{cluster} {spec.ca_name} ")
     ]
 
 

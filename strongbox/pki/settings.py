@@ -29,7 +29,7 @@ from strongbox.pki.keystores import StoreType
 from strongbox.pki.private_keys import KeyType
 
 LONGEST_LEAF = 825  # days
-LONGEST_AUTHORITY = 7305  # days, twenty years
+LONGEST_CA = 7305  # days, twenty years
 
 _WEAK_KEYS = {
     "rsa-1024": "1024-bit RSA can be broken",
@@ -232,7 +232,7 @@ class TlsSettings(RoleSettings):
     ca_days: int = Field(
         default=3650,
         ge=2,
-        le=LONGEST_AUTHORITY,
+        le=LONGEST_CA,
         description="Validity of a new CA certificate, in days.",
     )
     leaf_days: Annotated[int, AfterValidator(_validate_leaf_days)] = Field(
@@ -322,9 +322,9 @@ class TlsSettings(RoleSettings):
                 )
         return self
 
-    def uses_external_ca(self, authority: CaName) -> bool:
+    def uses_external_ca(self, ca_name: CaName) -> bool:
         """Return whether an external CA issues host certificates in place of the named CA."""
-        return authority is CaName.CLIENTS and self.client_issuer == "external"
+        return ca_name is CaName.CLIENTS and self.client_issuer == "external"
 
     def uses_ca_chain(self, name: CaName) -> bool:
         """Return whether servers present the named CA's chain to a company's root, if any."""

@@ -70,15 +70,15 @@ def request_client_id() -> str:
 class KafkaApi:
     """One version of a Kafka API, with its request and response schemas (see `codec.parse_schema`).
 
-    :param asks: the schema of the request.
-    :param tells: the schema of the response.
+    :param request_schema: the schema of the request.
+    :param response_schema: the schema of the response.
     :param flexible: this version uses Kafka's flexible encoding.
     """
 
     key: int
     version: int
-    asks: str
-    tells: str
+    request_schema: str
+    response_schema: str
     flexible: bool = False
 
     def __call__(self, ask: Transport, *fields: Any) -> Any:
@@ -93,7 +93,7 @@ class KafkaApi:
         head = struct.pack(">hhi", self.key, self.version, 1) + encode_value(
             "string", request_client_id()
         )
-        body = encode_value(parse_schema(self.asks), fields, self.flexible)
+        body = encode_value(parse_schema(self.request_schema), fields, self.flexible)
         return head + (b"\0" if self.flexible else b"") + body
 
     def parse_response(self, answer: bytes) -> Any:
@@ -102,7 +102,7 @@ class KafkaApi:
         """
         reader = ResponseReader(answer, self.flexible)
         reader.read_value(parse_schema("request:int32"))
-        response = reader.read_value(parse_schema(self.tells))
+        response = reader.read_value(parse_schema(self.response_schema))
         reader.expect_end()
         if problem := response_error(response):
             raise problem
@@ -181,7 +181,7 @@ def fetch_api_versions(ask: Transport) -> ApiVersions:
         raise ProtocolError(f"{message}: see its server.log", error)
     # The header of this response has no tagged fields, whatever its version.
     reader = ResponseReader(answer[6:], flexible=True)
-    apis = reader.read_value(parse_schema(_VERSIONS.tells))["apis"]
+    apis = reader.read_value(parse_schema(_VERSIONS.response_schema))["apis"]
     reader.expect_end()
 
     def features(tag: int, one: str, other: str) -> dict[str, int]:

@@ -55,11 +55,11 @@ class HostConnections:
     lagging_cluster: Cluster | None = None
     unread_brokers: Sequence[str] = ()
 
-    def query(self, name: str, question: Callable[[Any], T]) -> T:
-        """Connect to the host `name` if necessary, and return the result of calling `question` on
+    def query(self, name: str, query: Callable[[Any], T]) -> T:
+        """Connect to the host `name` if necessary, and return the result of calling `query` on
         it.
 
-        :param question: receives pyinfra's host object.
+        :param query: receives pyinfra's host object.
         :raises NoResponseError: if the connection or the query fails.
         """
         host = self.state.inventory.get_host(name)
@@ -68,7 +68,7 @@ class HostConnections:
                 if not host.connected:
                     host.connect(show_errors=False, raise_exceptions=True)
                     tune_ssh_connection(host)
-                return question(host)
+                return query(host)
         except HostCallError as error:
             raise HostCallError(error.reason, error.kind) from None
         except HostIdentityError as error:
@@ -80,7 +80,7 @@ class HostConnections:
             raise NoResponseError(f"{run_output_lines.CONNECTION_LOST} ({reason})") from None
 
     def query_first_available(
-        self, names: Iterable[str], question: Callable[[Any], T]
+        self, names: Iterable[str], query: Callable[[Any], T]
     ) -> tuple[str, T]:
         """Query the hosts `names` in order, and return the name and result of the first that
         responds.
@@ -90,32 +90,29 @@ class HostConnections:
         reasons = []
         for name in names:
             try:
-                return name, self.query(name, question)
+                return name, self.query(name, query)
             except NoResponseError as reason:
                 reasons.append(f"{name}: {reason}")
         raise NoResponseError("\n".join(reasons))
 
     def query_all(
-        self, names: Iterable[str], question: Callable[[Any], T]
+        self, names: Iterable[str], query: Callable[[Any], T]
     ) -> dict[str, T | NoResponseError]:
         """Query the hosts `names` concurrently, and return each host's result or error by name."""
         greenlets = {
-            name: self.state.pool.spawn(self._query_or_return_error, name, question)
-            for name in names
+            name: self.state.pool.spawn(self._query_or_return_error, name, query) for name in names
         }
         return {name: greenlet.get() for name, greenlet in greenlets.items()}
 
-    def query_kafka_servers(
-        self, question: Callable[[Any, str], T]
-    ) -> dict[str, T | NoResponseError]:
+    def query_kafka_servers(self, query: Callable[[Any, str], T]) -> dict[str, T | NoResponseError]:
         """Query each of `list_kafka_servers` on its host; return each result or error by name.
 
-        :param question: receives pyinfra's host object and the server's name.
+        :param query: receives pyinfra's host object and the server's name.
         """
         hosts = {name: item.name for name, item in list_kafka_servers(self.cluster).items()}
         replies = self.query_all(
             {*hosts.values()},
-            lambda host: {name: question(host, name) for name in hosts if hosts[name] == host.name},
+            lambda host: {name: query(host, name) for name in hosts if hosts[name] == host.name},
         )
         return {
             name: reply[name] if isinstance(reply := replies[host], dict) else reply
@@ -144,16 +141,16 @@ class HostConnections:
 class RunConnections(HostConnections):
     """The connections of a deploy, for use within one of its operations."""
 
-    def query(self, name: str, question: Callable[[Any], T]) -> T:
+    def query(self, name: str, query: Callable[[Any], T]) -> T:
         if name in self.cluster.excluded_down_hosts:
             raise NoResponseError("it is skipped")
-        return super().query(name, question)
+        return super().query(name, query)
 
     def query_all(
-        self, names: Iterable[str], question: Callable[[Any], T]
+        self, names: Iterable[str], query: Callable[[Any], T]
     ) -> dict[str, T | NoResponseError]:
         pool = Pool(self.state.config.PARALLEL or None)  # the operation may fill pyinfra's
-        return dict(pool.map(lambda it: (it, self._query_or_return_error(it, question)), names))
+        return dict(pool.map(lambda it: (it, self._query_or_return_error(it, query)), names))
 
 
 def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:

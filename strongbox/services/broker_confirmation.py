@@ -53,13 +53,13 @@ class _QueryHosts(Protocol):
 
 
 def query_hosts_of_run(
-    names: Iterable[str], question: Callable[[Any], T]
+    names: Iterable[str], ask_host: Callable[[Any], T]
 ) -> dict[str, T | NoResponseError]:
     """Query hosts concurrently, also those outside --limit; return each result or error by name."""
 
     def query(of: Any) -> T | NoResponseError:
         try:
-            return question(of)
+            return ask_host(of)
         except NoResponseError as error:
             return error
 

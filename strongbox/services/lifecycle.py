@@ -83,8 +83,8 @@ Node = TypeVar("Node", bound=JavaServiceHost)
 Observed = TypeVar("Observed", bound=ServiceState)
 Why = TypeVar("Why")
 Next = TypeVar("Next", bound=ProcedurePhase)
-Differs = Callable[[str, float], str]
-OfHost = Callable[[str], bool]
+FindCertificateMismatch = Callable[[str, float], str]
+HostPredicate = Callable[[str], bool]
 # A service reloads its stores on request, or at once by itself. One that is seen to work on them
 # gets more time.
 RELOAD_TIMEOUT_S = 30.0
@@ -269,7 +269,7 @@ class ServiceLifecycle(Generic[Node, Observed]):
         )
 
     def observe_all(
-        self, hosts: Mapping[str, Node], closed: OfHost = lambda _: False
+        self, hosts: Mapping[str, Node], closed: HostPredicate = lambda _: False
     ) -> Mapping[str, Observed]:
         """Return the service's state on every host, as it was when the run was planned.
 
@@ -310,15 +310,15 @@ class ServiceLifecycle(Generic[Node, Observed]):
         self,
         hosts: Mapping[str, Node],
         later: Collection[str],
-        closed: OfHost,
-        askable: OfHost = lambda _: True,
+        closed: HostPredicate,
+        is_queryable: HostPredicate = lambda _: True,
         restart_follows: bool = True,
     ) -> None:
         """Start the service on every host where it is stopped.
 
         :param later: hosts without data, which start once the others serve.
-        :param askable: says whether a host's service can be queried with the keystores that the
-            host had before this run.
+        :param is_queryable: says whether a host's service can be queried with the keystores that
+            the host had before this run.
         :param restart_follows: see `ensure_service_started`.
         """
         if host.name in hosts:
@@ -336,7 +336,7 @@ class ServiceLifecycle(Generic[Node, Observed]):
                     name=f"{self.title}: start {group}",
                     service=self,
                     hosts=hosts,
-                    askable=askable(host.name),
+                    is_queryable=is_queryable(host.name),
                     after_others=host.name in later,
                     was_closed=closed(host.name),
                     restart_follows=restart_follows,
@@ -357,7 +357,10 @@ class ServiceLifecycle(Generic[Node, Observed]):
         return _wait_if_reachable(self, hosts, self.observe_host_state(host.name, hosts))
 
     def rolling_restart(
-        self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
+        self,
+        hosts: Mapping[str, Node],
+        stores_due: HostPredicate,
+        find_mismatch: FindCertificateMismatch = lambda *_: "",
     ) -> None:
         """Restart each outdated host, the leader last, then have all hosts load new certificates.
 
@@ -365,9 +368,9 @@ class ServiceLifecycle(Generic[Node, Observed]):
         it may come up with the former settings.
 
         :param stores_due: says whether this run writes new keystores on the named host.
-        :param differs: returns how the certificates on a host's ports differ from those on disk,
-            after waiting for some time. Used for a service that does not report which keystores it
-            uses.
+        :param find_mismatch: returns how the certificates on a host's ports differ from those on
+            disk, after waiting for some time. Used for a service that does not report which
+            keystores it uses.
         """
         states = self.observe_all(hosts)
         outdated = [
@@ -396,7 +399,7 @@ class ServiceLifecycle(Generic[Node, Observed]):
                     of=outdated,
                     turn=turn,
                 )
-        self.reload_certificates(hosts, stores_due, differs)
+        self.reload_certificates(hosts, stores_due, find_mismatch)
 
     def get_restart_batch_schedule(
         self, hosts: Mapping[str, Node], of: Collection[str], work: str
@@ -497,8 +500,8 @@ class ServiceLifecycle(Generic[Node, Observed]):
     def reload_certificates(
         self,
         hosts: Mapping[str, Node],
-        stores_due: OfHost,
-        differs: Differs = lambda *_: "",
+        stores_due: HostPredicate,
+        find_mismatch: FindCertificateMismatch = lambda *_: "",
     ) -> None:
         """Have every host's service load the keystores and truststores on disk; one at a time if
         that may need restarts.
@@ -509,10 +512,13 @@ class ServiceLifecycle(Generic[Node, Observed]):
             turns = [[name] for name in self.restart_order(hosts, hosts)]
         for names in loop_with_barriers(turns, lambda names: f"{self.title} on {', '.join(names)}"):
             if host.name in names:
-                self.reload_certs_on_current_host(hosts, stores_due, differs)
+                self.reload_certs_on_current_host(hosts, stores_due, find_mismatch)
 
     def reload_certs_on_current_host(
-        self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
+        self,
+        hosts: Mapping[str, Node],
+        stores_due: HostPredicate,
+        find_mismatch: FindCertificateMismatch = lambda *_: "",
     ) -> None:
         """Have the service on the current host load the keystores and truststores on disk."""
         if host.name in hosts:
@@ -521,7 +527,7 @@ class ServiceLifecycle(Generic[Node, Observed]):
                 service=self,
                 hosts=hosts,
                 stores_change=stores_due(host.name),
-                differs=differs,
+                find_mismatch=find_mismatch,
             )
 
     def restart_all(self, hosts: Mapping[str, Node]) -> None:
@@ -539,7 +545,7 @@ class ServiceLifecycle(Generic[Node, Observed]):
 def ensure_service_started(
     service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
-    askable: bool = True,
+    is_queryable: bool = True,
     after_others: bool = False,
     was_closed: bool = False,
     *,
@@ -552,7 +558,7 @@ def ensure_service_started(
     while it waited, or have given up. One that runs with an outdated configuration is only enabled,
     as it may not serve as declared before its turn in the rolling restart.
 
-    + askable: it can be queried with the keystores that the host had before this run
+    + is_queryable: it can be queried with the keystores that the host had before this run
     + after_others: its data folder is empty, and those of others are not
     + was_closed: its volumes were locked when the run was planned, and were assumed to hold data
     + restart_follows: False in a deploy without a rolling restart, which waits for an outdated one
@@ -578,7 +584,7 @@ def ensure_service_started(
         action = StartAction.WAIT
     # During planning, the stores needed to query it may be missing; they are written before this
     # step.
-    has_stores = askable and observed.askable
+    has_stores = is_queryable and observed.is_queryable
     if action is StartAction.WAIT and not has_stores and not state.is_executing:
         action = StartAction.NOTHING
     if action is StartAction.NOTHING:
@@ -652,7 +658,7 @@ def _wait_if_reachable(
     node = hosts[host.name]
     unchecked = get_unchecked_services()
     _start, wait = service.start_and_wait(node, "start")
-    is_reachable = observed.askable and service.has_declared_port(observed, node)
+    is_reachable = observed.is_queryable and service.has_declared_port(observed, node)
     follows_unchecked_service = bool(unchecked.keys() - {service.title})
     if state.is_executing and (not is_reachable or follows_unchecked_service):
         started = service.observe_host_state(host.name, hosts, now=True)
@@ -663,7 +669,7 @@ def _wait_if_reachable(
                 "keystores are not on the hosts yet: strongbox run site"
             )
             return
-        if needs_stores and not started.askable:
+        if needs_stores and not started.is_queryable:
             unchecked.setdefault(service.title, set()).add(host.name)
             add_next_step(
                 f"{service.title} on {host.name} was not waited for, as a keystore or truststore "
@@ -789,7 +795,7 @@ def ensure_keystores_loaded(
     service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     stores_change: bool,
-    differs: Differs,
+    find_mismatch: FindCertificateMismatch,
 ) -> Commands:
     """Wait until this host's service uses the keystores and truststores on disk.
 
@@ -827,13 +833,13 @@ def ensure_keystores_loaded(
         if observed.silent:
             yield from _wait_until_ready(service, node)
     else:
-        yield from _restart_unless_certificates_served(service, hosts, differs, patience_s)
+        yield from _restart_unless_certificates_served(service, hosts, find_mismatch, patience_s)
 
 
 def _restart_unless_certificates_served(
     service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
-    differs: Differs,
+    find_mismatch: FindCertificateMismatch,
     patience_s: float,
 ) -> Commands:
     """Wait until this host's ports present the certificates on disk; if they do not, restart."""
@@ -841,7 +847,7 @@ def _restart_unless_certificates_served(
     unit = node.layout.service
     yield StringCommand(":")  # planning stops here; the rest runs only during execution
     with track_wait_status(f"{unit} to load the new certificates"):
-        difference = differs(host.name, patience_s)
+        difference = find_mismatch(host.name, patience_s)
     if difference:
         service.require_safe_to_stop(host.name, hosts)
         host.log(
@@ -850,7 +856,7 @@ def _restart_unless_certificates_served(
             logger.warning,
         )
         yield from _bring_up(service, node, "restart")
-        difference = differs(host.name, RELOAD_TIMEOUT_S)
+        difference = find_mismatch(host.name, RELOAD_TIMEOUT_S)
     if difference:
         # Its start recorded that it uses the stores. Clear that, so that the next run checks again.
         yield record_loaded_keystores_command(unit, digest=":")

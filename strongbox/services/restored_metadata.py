@@ -116,7 +116,7 @@ def _observe(quorum: RestoredQuorum) -> tuple[_Logs, _Logs]:
     """Return the voters' and the brokers' logs. Stop the run if they are of several clusters."""
 
     def probe(name: str, copy: MetadataCopy) -> ObservedLog:
-        query = make_probe_query(probe_metadata_log, copy, blank=ObservedLog())
+        query = make_probe_query(probe_metadata_log, copy, on_new_host=ObservedLog())
         return require_fact(query_uncached(query, name), f"{copy.unit}'s metadata on {name}")
 
     voters = {name: probe(name, copy) for name, copy in quorum.voters.items()}

@@ -61,4 +61,4 @@ def make_start_trial_probe(
     node: JavaServiceHost, files: Iterable[ManagedDirectory | ManagedFile]
 ) -> HostQuery[str]:
     """Return the probe for why a service would not start with its declared files."""
-    return make_probe_query(find_config_error, build_start_trial(node, files), blank="")
+    return make_probe_query(find_config_error, build_start_trial(node, files), on_new_host="")

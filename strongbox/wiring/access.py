@@ -123,7 +123,7 @@ def super_user_probes(cluster: Cluster) -> dict[str, HostQuery[SuperUsers]]:
             item.node.unit,
             f"/etc/systemd/system/{item.node.unit}.service",
             item.service_role_input.properties,
-            blank=SuperUsers(),
+            on_new_host=SuperUsers(),
         )
         for name, item in list_kafka_servers(cluster).items()
     }

@@ -70,13 +70,15 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
         if phase <= MigrationPhase.HYBRID
         else None,
         has_controllers=quorum is not None,
-        authorities=shared_role_inputs.load_external_issuers,
+        read_ca_file=shared_role_inputs.load_external_issuers,
         default_record_limit=_default_record_limit(cluster),
         skipped=cluster.excluded_node_ids,
         new_properties=tuple(node.kafka.new_config),
         read_scram_salt=partial(get_scram_salt, cluster),
     )
-    return replace(broker, faults=[*warnings, *_list_unsafe_record_limits(cluster, broker)])
+    return replace(
+        broker, cluster_warnings=[*warnings, *_list_unsafe_record_limits(cluster, broker)]
+    )
 
 
 @lru_cache(maxsize=1)

@@ -43,7 +43,7 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> ConnectHost:
         ),
         worker=worker,
         brokers=connectors.worker_bootstrap_servers(cluster),
-        copies=cluster.kafka.default_replication_factor,
+        replication_factor=cluster.kafka.default_replication_factor,
         rest=build_store_paths(worker.keystore_base_path(REST), StoreType.PKCS12),
         kafka=shared_role_inputs.node_keystore_paths(node, worker.keystore_base_path(KAFKA)),
         others=[

@@ -164,7 +164,7 @@ def build_connectors_host(
         worker=build_connect_worker(cluster, node),
         names=[*cluster.all_connectors],
         plugins=lambda: [*resolve_plugin_archives(cluster, ArchiveNeed.NOTHING).values()],
-        question=rest_inputs[node.name] if node.name == checker else None,
+        connection=rest_inputs[node.name] if node.name == checker else None,
         configs=lambda: build_connector_configs(cluster, {}),
         converter=lambda: encryption_converter_to_compile(cluster, node),
     )

@@ -132,7 +132,7 @@ def _list_installed(node: DeclaredHost, beside_broker: bool = False) -> set[str]
 def _find_departed(node: DeclaredHost) -> list[DepartedService]:
     def observe(layout: ServiceFolders) -> DepartedService:
         what = f"the state of {layout.service} on {node.name}"
-        probe = make_probe_query(is_stopped_and_disabled, layout.service, blank=True)
+        probe = make_probe_query(is_stopped_and_disabled, layout.service, on_new_host=True)
         is_active = not require_fact(get_cached_or_query(probe, node.name), what)
         if layout.service != ControllerLayout.service:
             return DepartedService(node.name, layout, is_active)

@@ -16,7 +16,7 @@ def declared_replica_placement(cluster: Cluster) -> DesiredPlacement:
     topics = cluster.access_settings.topics
     return DesiredPlacement(
         names=cluster.broker_hosts_by_id,
-        copies={name: item.replicas for name, item in topics.items() if item.replicas},
+        replication_factors={name: item.replicas for name, item in topics.items() if item.replicas},
         rate=cluster.any_host.move.throughput_mib * MIB,
         complete=topics if "topics" in cluster.access_settings.complete else (),
     )
@@ -43,11 +43,13 @@ def reassignment_placement(cluster: Cluster) -> DesiredPlacement:
             f"move_min_replicas is {settings.min_replicas}, but there are only {left} brokers to "
             "hold replicas: add brokers, or lower it. Nothing was changed"
         )
-    off = frozenset(id_ for id_, name in cluster.broker_hosts_by_id.items() if name in settings.off)
+    draining = frozenset(
+        id_ for id_, name in cluster.broker_hosts_by_id.items() if name in settings.off
+    )
     return replace(
         declared_replica_placement(cluster),
-        off=off,
-        off_hostnames=[cluster.nodes[name].common.hostname for name in settings.off],
-        least=settings.min_replicas,
+        draining=draining,
+        draining_hostnames=[cluster.nodes[name].common.hostname for name in settings.off],
+        min_replicas=settings.min_replicas,
         registers=cluster.migration_phase is MigrationPhase.FINAL,
     )

@@ -72,7 +72,7 @@ def map_listed_subjects(certificates: HostCertificates) -> dict[str, str]:
 
     def name(store: StoreSpec) -> str:
         spec = store.spec
-        return ZOOKEEPER if spec.authority is CaName.ZOOKEEPER else spec.subject.rfc4514_string()
+        return ZOOKEEPER if spec.ca_name is CaName.ZOOKEEPER else spec.subject.rfc4514_string()
 
     return {base: name(certificates.stores[base]) for base in certificates.list_service_stores()}
 

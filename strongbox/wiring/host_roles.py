@@ -215,7 +215,7 @@ def _list_broker_sans(context: HostInputs) -> Iterator[str]:
     """Yield the SANs of the certificates that brokers present to applications."""
     for name in context.brokers:
         for store in context.cluster_context.hosts[name].certificates.stores.values():
-            if store.spec.authority is CaName.CLIENTS:
+            if store.spec.ca_name is CaName.CLIENTS:
                 yield from (*store.spec.dns_names, *store.spec.addresses)
 
 

@@ -142,7 +142,9 @@ def _is_switched_off(state: ServiceState) -> bool:
 
 
 def _is_unused(state: ObservedBroker) -> bool:
-    return _is_switched_off(state) and not (state.has_data or state.cluster_id or state.askable)
+    return _is_switched_off(state) and not (
+        state.has_data or state.cluster_id or state.is_queryable
+    )
 
 
 def read_removed_subjects(cluster: Cluster) -> set[str]:
@@ -228,7 +230,7 @@ def _read_members(
     serving = [
         name
         for name, state in states.items()
-        if state.running and state.askable and not state.silent
+        if state.running and state.is_queryable and not state.silent
     ]
     for name in serving[:2]:
         probe = make_members_probe(brokers[name], limit_s=_METADATA_LIMIT_S)

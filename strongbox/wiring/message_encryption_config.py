@@ -223,7 +223,7 @@ def register_writer_signing_key(
     )
     dated = trust_anchor.make_date_entry(writer, signing_key_id(public), today)
     issuer.add_to_anchor(trust_anchor.make_writer_entry(writer, public) | (dated if is_new else {}))
-    folder = issuer.authorities.folder / issued_client_certs.FOLDER
+    folder = issuer.cas.folder / issued_client_certs.FOLDER
     if not signing_keys.is_public_key_accepted(folder, writer, private):
         # The anchor has dropped the date of a key that was removed, so nothing proves it.
         signing_keys.record_signing_key_date(folder, writer, private, None)

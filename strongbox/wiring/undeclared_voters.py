@@ -24,7 +24,11 @@ def make_workers_probe(context: HostContext) -> HostQuery[WorkerMembers]:
     connection = build_broker_connection(context.brokers[context.name])
     group = worker_group_id(context.cluster.name)
     return make_probe_query(
-        probe_worker_members, connection, group, blank=WorkerMembers(), limit_s=_WORKERS_LIMIT_S
+        probe_worker_members,
+        connection,
+        group,
+        on_new_host=WorkerMembers(),
+        limit_s=_WORKERS_LIMIT_S,
     )
 
 

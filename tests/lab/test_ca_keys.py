@@ -38,7 +38,7 @@ def bao(small, tmp_path):
 def test_ca_keys_move_to_hsm_and_vault_without_restart_or_message_loss(
     small, bao, tmp_path, monkeypatch
 ):
-    inventory, ca = tmp_path / "lab.py", small.lab.authority_dir / "lab"
+    inventory, ca = tmp_path / "lab.py", small.lab.ca_dir / "lab"
     hsm = softhsm.new_token(tmp_path, monkeypatch)
     transit = {"vault": "kafka-ca", "address": bao.address, "ca_file": str(bao.ca)}
     transit["token_file"] = str(tmp_path / "token")

@@ -97,7 +97,7 @@ def test_a_revoked_client_is_refused_on_its_open_connection(
     # Only --lift deletes the DENY ACLs, and a copy of the list from before it restores them.
     remove = f"kafka-cli acls --remove --force --deny-principal User:{name} --topic '*' 2>&1"
     assert f"User:{name} is revoked" in cluster.ssh("kafka1", remove, check=False)
-    file = cluster.lab.authority_dir.parent / "ca-trust/lab/revoked-clients/principals.list"
+    file = cluster.lab.ca_dir.parent / "ca-trust/lab/revoked-clients/principals.list"
     listed = file.read_text()
     cluster.python("-m", "strongbox", "revoke", *identity, "--lift").check_returncode()
     file.write_text(listed)

@@ -30,7 +30,7 @@ ISSUING = ROOT.subordinate("Bank issuing", NOW - 9 * DAY)
 
 def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
     """Renew every application's bundle: the lab's own in place, the others in *elsewhere*."""
-    for item in issued_client_certs.load_issued_cert_records(cluster.lab.authority_dir / "lab"):
+    for item in issued_client_certs.load_issued_cert_records(cluster.lab.ca_dir / "lab"):
         if not item.operator:
             out = cluster.lab.clients if item.name == "demo" else elsewhere
             renewed = cluster.python("-m", "strongbox", "clients", "renew", "-i", INVENTORY,
@@ -41,7 +41,7 @@ def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
 @pytest.fixture
 def outside(cluster: Cluster, tmp_path: Path) -> Iterator[Path]:
     """The folder for CSRs and external certificates. Afterwards the lab's own CA signs again."""
-    folder = cluster.lab.authority_dir / "lab" / "external"
+    folder = cluster.lab.ca_dir / "lab" / "external"
     folder.mkdir()
     (folder / "trusted.pem").write_bytes(pem(ROOT.root))
     signed = cluster.python("-m", "strongbox", "ca", "sign", "--yes", "-i", INVENTORY)

@@ -39,7 +39,7 @@ def aged(ready):
     made.resize(*HOSTS)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pyrage, "passphrase", FastAge)
-        folder = made.lab.authority_dir
+        folder = made.lab.ca_dir
         with suppress(cluster_cas.CaMissingError):  # the other CAs, which the next call adds
             ca_lifecycle.create_initial_cas(
                 folder, "lab", passphrase(made), THEN, names=[CaName.CLIENTS]
@@ -101,7 +101,7 @@ def command_in(finding):
 
 
 def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
-    ca = cluster_cas.load_cluster_cas(aged.lab.authority_dir, "lab").generations[CaName.CLIENTS][-1]
+    ca = cluster_cas.load_cluster_cas(aged.lab.ca_dir, "lab").generations[CaName.CLIENTS][-1]
     spec = certificate_profiles.broker_client_listener(
         "lab", "kafka1.lab.test", [aged.address("kafka1")]
     )

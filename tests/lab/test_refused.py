@@ -26,7 +26,7 @@ Ports = list[tuple[str, int]]
 def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """A PEM file with a key and certificate from the lab's CAs, for each kind of peer."""
     folder = tmp_path_factory.mktemp("identities")
-    authorities = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    authorities = cluster_cas.load_cluster_cas(cluster.lab.ca_dir, "lab")
     source = SecretSource(file=str(cluster.lab.passphrase))
     keyring = CaKeyring(lambda: ca_passphrase.read_ca_passphrase(source))
     now = datetime.datetime.now(datetime.UTC)
@@ -42,9 +42,9 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
     }
     made = {}
     for name, spec in specs.items():
-        if spec.authority not in authorities.generations:
+        if spec.ca_name not in authorities.generations:
             continue
-        issuer = authorities.get_host_cert_issuer(spec.authority, now)
+        issuer = authorities.get_host_cert_issuer(spec.ca_name, now)
         for suffix, when, days in (("", now, 1.0), ("-expired", now, 1 / 86400 / 1000)):
             if suffix:
                 # Signed with the CA's real key, and valid for one second.

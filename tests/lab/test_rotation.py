@@ -104,7 +104,7 @@ def test_ca_rotation_does_not_advance_while_a_frozen_broker_has_not_loaded_the_n
     renewed, old = cluster.lab.clients / "demo/keystore.pem", tmp_path / "old.pem"
     shutil.copy(renewed, old)
     generation = generations(cluster)[CaName.CLIENTS] + 1
-    offered = cluster.lab.authority_dir / f"lab/clients-g{generation}.offered.crt"
+    offered = cluster.lab.ca_dir / f"lab/clients-g{generation}.offered.crt"
     only = ("--data", "rotate=ca", "--data", "rotate_ca=clients")
     patience = ("--data", "kafka_start_timeout_s=30")
     cluster.ssh(frozen, "systemctl kill --signal STOP kafka")

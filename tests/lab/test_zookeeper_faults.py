@@ -102,7 +102,7 @@ def test_missing_deny_acls_of_a_revoked_client_are_restored(
     revoke = issue_bundle_to_revoke(cluster, tmp_path)
     listing = ("acls", "--list", "--principal", f"User:{revoke[-1]}")
     cluster.python(*revoke).check_returncode()
-    file = cluster.lab.authority_dir.parent / "ca-trust/lab/revoked-clients/principals.list"
+    file = cluster.lab.ca_dir.parent / "ca-trust/lab/revoked-clients/principals.list"
     listed = file.read_text()
     cluster.python(*revoke, "--lift").check_returncode()
     file.write_text(listed)

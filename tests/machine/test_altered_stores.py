@@ -89,7 +89,7 @@ def test_listener_with_external_cas_keeps_the_file_name_that_selects_its_crls(as
 @pytest.mark.parametrize("factory", [_PEERS, _CLIENTS])
 def test_truststore_is_reloaded_while_the_keystore_is_unusable(ask, store, factory):
     now = datetime.datetime.now(datetime.UTC)
-    kind = profiles.broker_internal(CLUSTER, NAME).authority
+    kind = profiles.broker_internal(CLUSTER, NAME).ca_name
     own, foreign = (cas.trusted_certificates(kind, now) for cas, _ in (_OWN, _FOREIGN))
     managed = store("managed")
     write_trust(managed, [*own, *foreign])

@@ -58,7 +58,7 @@ class Trial:
     def identity(self, name, spec):
         """Write a new key and certificate to the file *name*; return the serial number in hex."""
         now = datetime.datetime.now(datetime.UTC)
-        issuer = self.authorities.get_host_cert_issuer(spec.authority, now)
+        issuer = self.authorities.get_host_cert_issuer(spec.ca_name, now)
         made = self.keyring.issue_certificate(spec, issuer, datetime.timedelta(days=9), now)
         new = self.folder / f"{name}.new"
         new.write_bytes(keystores.encode_pem_keystore(made))

@@ -24,7 +24,7 @@ def shell(command, **variables):
 
 
 def printed_commands(ca):
-    return [line.partition("destroy it with: ")[2] for line in ca.check().wrong]
+    return [line.partition("destroy it with: ")[2] for line in ca.check().findings]
 
 
 def test_printed_destroy_command_removes_a_retired_ca_key_from_the_hsm(tmp_path, hsm):
@@ -36,7 +36,7 @@ def test_printed_destroy_command_removes_a_retired_ca_key_from_the_hsm(tmp_path,
     get_key_service_client.cache_clear()
     pkcs11.unload(softhsm.LIBRARY)
     ca = Ca(tmp_path, hsm)
-    assert not ca.check().wrong and ca.check().seen.count == 2
+    assert not ca.check().findings and ca.check().evidence.count == 2
     ca.issue()
 
 
@@ -66,5 +66,5 @@ def test_printed_destroy_commands_schedule_retired_ca_keys_for_deletion_in_kms(
         ("cluster-g1", "PendingDeletion"), ("cluster-g1", "PendingDeletion"),
         ("cluster-g2", "Enabled"),
     ]  # fmt: skip
-    (left,) = ca.check().wrong
+    (left,) = ca.check().findings
     assert "retired CA clients-g1" in left

@@ -30,11 +30,11 @@ def test_undeclared_broker_is_found_while_it_runs_or_holds_replicas(tmp_path):
 
         def find_in_metadata(*declared):
             seen = call.run_on(local_host())
-            return "".join(_compare_brokers(seen, dict.fromkeys(declared, NAME)).wrong)
+            return "".join(_compare_brokers(seen, dict.fromkeys(declared, NAME)).findings)
 
         def find_in_quorum(*declared):
             seen = query_any_server(controllers, fetch_quorum)
-            return "".join(_compare_quorum(seen, [1001], declared).wrong)
+            return "".join(_compare_quorum(seen, [1001], declared).findings)
 
         until(lambda: find_in_metadata(1).startswith(f"broker 2 at {NAME}:"), "the broker", 1)
         until(lambda: find_in_quorum(1).startswith("node 2 replicates"), "the observer")

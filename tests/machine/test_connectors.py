@@ -50,7 +50,7 @@ class Declared:
     worker: Worker
 
     @property
-    def question(self) -> retrying_rest_client.WorkerConnection:
+    def connection(self) -> retrying_rest_client.WorkerConnection:
         at = f"{HOST}:{self.worker.port}"
         return retrying_rest_client.WorkerConnection(
             at, [at], f"{self.worker.tls}/rest", f"{self.worker.folder}/secrets"
@@ -64,23 +64,25 @@ class Declared:
 
     def compare(self, secrets=None, **sent: Any) -> ConnectorDiff:
         wanted = self.desired(**sent)
-        return call_locally(host_call(compare_connectors, self.question, wanted, secrets or {}, ()))
+        return call_locally(
+            host_call(compare_connectors, self.connection, wanted, secrets or {}, ())
+        )
 
     def change(self, approved=None, **sent: Any) -> str:
         """Apply the connectors, and return the error, or "" on success."""
         try:
             desired = self.desired(**sent)
-            call_locally(host_call(apply_connectors, self.question, desired, {}, "", approved))
+            call_locally(host_call(apply_connectors, self.connection, desired, {}, "", approved))
         except HostCallError as error:
             assert error.kind == "CallError", error
             return error.reason
         return ""
 
     def names(self) -> list[str]:
-        return [item.name for item in call_locally(host_call(list_connectors, self.question))]
+        return [item.name for item in call_locally(host_call(list_connectors, self.connection))]
 
     def control(self, action: str, name: str) -> str:
-        return call_locally(host_call(control_connectors, self.question, action, [name]))
+        return call_locally(host_call(control_connectors, self.connection, action, [name]))
 
 
 @pytest.fixture(scope="module")
@@ -121,7 +123,7 @@ def test_connectors_are_created_updated_and_deleted_as_declared(
     assert found.undeclared["copy"].items() >= sink.items()
     both = wanted | other
     assert declared.change(connectors=both) == ""
-    found = call_locally(host_call(verify_connectors, declared.question, declared.desired(other)))
+    found = call_locally(host_call(verify_connectors, declared.connection, declared.desired(other)))
     assert (found.connectors, found.drift) == (2, ["- connector copy: not declared"])
     masked = declared.compare(connectors=other, secrets={"x": {"a": str(copy)}}).undeclared
     assert str(copy) not in str(masked)
@@ -161,7 +163,7 @@ def test_connector_resumes_from_imported_offsets(declared: Declared, tmp_path: P
     declared.worker.ask("/connectors", "POST", new)
     # Workers do not list a new connector at once, so a run may create it again.
     reconcile.apply_connector_step(
-        retrying_rest_client.RetryingRestClient(declared.question),
+        retrying_rest_client.RetryingRestClient(declared.connection),
         ConnectorStep("create", "lines"),
         DesiredConnectors(wanted),
     )

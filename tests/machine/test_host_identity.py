@@ -41,7 +41,7 @@ from strongbox.workflows.verify.role_checks import list_role_checks
 begin_read_only_run()
 for it in list_role_checks(get_host_context(get_cluster_in_current_phase(), host.name)):
     if it.check.id == "host.tpm":
-        print(host.name, "findings:", it.evaluate().wrong, it.evaluate().unclear or "")
+        print(host.name, "findings:", it.evaluate().findings, it.evaluate().unknown or "")
 """
 # By what the refusal says. swtpm's lockout begins with the third power cut after a use.
 FAULTS = {

@@ -144,7 +144,7 @@ def test_each_thread_reports_its_last_success(broker):
     until(lambda: all(it in broker.read_metrics() for it in series), "the metrics")
     tasks = tuple(map(broker.read_task, names))
     assert [(it.age_s >= 0, it.error) for it in tasks] == [(True, "")] * 3
-    assert evaluate_tasks(HostTasks(tasks)).wrong == []
+    assert evaluate_tasks(HostTasks(tasks)).findings == []
 
 
 def test_a_folder_that_cannot_be_opened_is_reported_and_tried_again(broker):
@@ -162,7 +162,7 @@ def test_a_failed_flush_takes_the_log_directory_offline(broker):
     broker.trace("-e", "fdatasync", "-e", "inject=fdatasync:error=EIO")
     broker.produce("once-0", is_awaited=False)
     until(lambda: broker.process.poll() is not None, "the broker to halt")
-    (finding,) = evaluate_tasks(HostTasks((broker.read_task(),))).wrong
+    (finding,) = evaluate_tasks(HostTasks((broker.read_task(),))).findings
     assert re.match(
         "kafka: the periodic flush has failed .* is offline after .*Input/output error", finding
     )

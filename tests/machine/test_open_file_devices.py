@@ -32,7 +32,7 @@ def _judge(folder, script):
     result = check_folders_encrypted.judge(
         declared(roots=[root], folders=[root]), host_state(seen() | {"process": asdict(process)})
     )
-    return "".join(result.wrong).replace(f"{folder}/base/", "")
+    return "".join(result.findings).replace(f"{folder}/base/", "")
 
 
 @pytest.mark.parametrize(

@@ -272,7 +272,7 @@ def test_replace_the_leaked_keys_of_an_application_and_an_administrator(cluster)
 
 @takes_long
 def test_an_old_clone_restores_the_revocations_that_a_host_lacks(cluster):
-    anchor = cluster.lab.authority_dir.parent / "ca-trust/lab"
+    anchor = cluster.lab.ca_dir.parent / "ca-trust/lab"
     listed = revoked_certificates.locate_revoked_certificates(anchor)
     entries = sorted(listed.read_text().splitlines())
     listed.unlink()

@@ -134,7 +134,7 @@ def test_rotate_cas_into_an_hsm(cluster, hsm_folder, monkeypatch):
     output = cluster.deploy("rotate_certs")
     assert cluster.served_certificate(HOST, 9094).issuer != old.issuer
     assert cluster.pids() == pids
-    for path in (cluster.lab.authority_dir / "lab").glob("*.key.age"):
+    for path in (cluster.lab.ca_dir / "lab").glob("*.key.age"):
         assert f"remove {path}" in output
         path.unlink()
     cluster.lab.passphrase.unlink()
@@ -219,7 +219,7 @@ def test_move_to_vault_and_boot_unattended(cluster, kmip, openbao, in_lab, tmp_p
 def test_verify_before_decommissioning(cluster, openbao):
     """Steps 1 and 2 of "Decommission a cluster". The following tests are its other steps."""
     cluster.deploy("try_keys")
-    (record,) = cluster.lab.authority_dir.parent.glob("ca-trust/lab/tried/*")
+    (record,) = cluster.lab.ca_dir.parent.glob("ca-trust/lab/tried/*")
     volumes = {VOLUME, f"{FQDN}/data1", f"{FQDN}/data2"}
     assert json.loads(record.read_text())["volumes"].keys() == volumes
     cluster.assert_in_step()

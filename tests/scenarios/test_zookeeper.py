@@ -248,7 +248,7 @@ def test_remove_zookeeper_and_retire_its_ca(cluster):
         return "".join(cluster.everywhere("ls /srv/strongbox/*/tls").values())
 
     def is_ca_retired():
-        return bool(load_cluster_cas(cluster.lab.authority_dir, "lab").discontinued)
+        return bool(load_cluster_cas(cluster.lab.ca_dir, "lab").discontinued)
 
     # Without ZooKeeper, the lab's settings name Kafka 4 and have no zookeeper.* in kafka_config.
     cluster.declare(kafka_archive=str(cluster.lab.archives / KAFKA_3.archive))

@@ -42,7 +42,7 @@ class RefusedChange(NamedTuple):
 
     item: str
     code: int
-    said: str
+    error_message: str
 
     def __str__(self) -> str:
         advice = ""
@@ -50,18 +50,18 @@ class RefusedChange(NamedTuple):
             advice = (
                 " (if a broker is down, leave this topic out of access_topics until it is back)"
             )
-        return f"{self.item}: {self.said or format_kafka_error(self.code)}{advice}"
+        return f"{self.item}: {self.error_message or format_kafka_error(self.code)}{advice}"
 
 
 class ChangeRequest(NamedTuple):
     """One encoded admin request that changes topics, ACLs or quotas.
 
-    :param rights: the ACLs in the request, because the response does not name them.
+    :param acls: the ACLs in the request, because the response does not name them.
     """
 
     api: KafkaApi
     frame: bytes
-    rights: Sequence[Acl] = ()
+    acls: Sequence[Acl] = ()
 
     def send(self, ask: Transport) -> tuple[list[RefusedChange], float]:
         """Send the request. Return the rejected changes and the throttle time in seconds."""
@@ -74,8 +74,8 @@ class ChangeRequest(NamedTuple):
         ], response["delay_ms"] / 1000
 
     def _describe_item(self, at: int, item: Mapping[str, Any]) -> str:
-        if self.rights:
-            return f"ACL of {self.rights[at].principal}"
+        if self.acls:
+            return f"ACL of {self.acls[at].principal}"
         if "entity" in item:
             return f"quota of {' '.join(str(part['name']) for part in item['entity'])}"
         return f"topic {item['name']}"

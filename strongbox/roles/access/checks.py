@@ -112,7 +112,7 @@ def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -
 def check_oidc_applications(it: CheckInput) -> CheckResult:
     path = it.principal_mapping_path
     try:
-        probe = make_probe_query(read_file_lines, path, blank=list[str]())
+        probe = make_probe_query(read_file_lines, path, on_new_host=list[str]())
         listed = get_cached_or_query(probe, it.name)
     except HostCallError as error:
         raise InspectionError(str(error)) from None

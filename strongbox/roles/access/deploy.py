@@ -63,7 +63,7 @@ def apply_declared_access(
     if host.name == name:
         sync_topics_acls_quotas(
             name="Kafka: topics, ACLs and quotas",
-            question=connections[name],
+            connection=connections[name],
             wanted=wanted,
             declared=declared_acls or {},
             advise_on_removal=advise_on_removal,
@@ -88,7 +88,7 @@ def grant_service_acls(
     """
     name = _select_broker(connections)
     if host.name == name:
-        add_missing_acls(name=f"Kafka: ACLs of {of}", question=connections[name], wanted=wanted)
+        add_missing_acls(name=f"Kafka: ACLs of {of}", connection=connections[name], wanted=wanted)
     elif not name and once_per_run(
         f"missing rights of {of}",
         lambda: fetch_access_diff(*_select_broker_to_read(connections), wanted).changes,
@@ -121,7 +121,7 @@ def restore_revocation_list_and_acls(
     """
     if host.name == _select_broker(connections):
         sync_revocations(
-            name="Kafka: revocations", question=connections[host.name], of=of, in_kafka=in_kafka
+            name="Kafka: revocations", connection=connections[host.name], of=of, in_kafka=in_kafka
         )
         if not in_kafka and deferred is None:
             deferred = _get_confirmations_awaiting_acls()

@@ -75,9 +75,9 @@ def fetch_usage_log(of: Any, file: str) -> UsageLog | None:
     return log
 
 
-def fetch_access_diff(name: str, question: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
+def fetch_access_diff(name: str, connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
     """Have broker *name* compare Kafka's topics, ACLs and quotas with the desired state."""
-    call = host_call(compare_access, question, wanted)
+    call = host_call(compare_access, connection, wanted)
     try:
         return call.within(_LIMIT_S).run_on(inventory.get_host(name))
     except HostCallError as error:
@@ -154,7 +154,7 @@ def change_access(
 
 @operation()
 def sync_topics_acls_quotas(
-    question: ServerConnection,
+    connection: ServerConnection,
     wanted: DesiredAccess,
     declared: Mapping[str, PrincipalAcls],
     advise_on_removal: Callable[[Sequence[Acl]], list[str]],
@@ -165,7 +165,7 @@ def sync_topics_acls_quotas(
     + advise_on_removal: returns what the operator must do once these ACLs are removed
     """
     try:
-        diff = fetch_access_diff(host.name, question, wanted)
+        diff = fetch_access_diff(host.name, connection, wanted)
     except OperationError:
         if not is_planned_before_site_has_run():
             raise
@@ -186,7 +186,9 @@ def sync_topics_acls_quotas(
         _report_absent_topics(diff.absent)
     if diff.changes:
         holder, approved = lock_holder_pid(host), list_texts_approved_for_host(diff.pending)
-        yield CallCommand(make_access_change_call(question, wanted, holder, diff.lasts_s, approved))
+        yield CallCommand(
+            make_access_change_call(connection, wanted, holder, diff.lasts_s, approved)
+        )
         for step in advise_on_removal(diff.removed_acls):
             add_next_step(step)
     if diff.replicas:
@@ -211,10 +213,10 @@ def _plan_access_of_new_cluster(wanted: DesiredAccess) -> Commands:
 
 
 @operation()
-def add_missing_acls(question: ServerConnection, wanted: DesiredAccess) -> Commands:
+def add_missing_acls(connection: ServerConnection, wanted: DesiredAccess) -> Commands:
     """Add the ACLs that a service needs before it starts. Removes none."""
     try:
-        changes = fetch_access_diff(host.name, question, wanted).pending
+        changes = fetch_access_diff(host.name, connection, wanted).pending
     except OperationError:
         # During planning, brokers that the run starts earlier may still be down.
         if state.is_executing:
@@ -224,7 +226,7 @@ def add_missing_acls(question: ServerConnection, wanted: DesiredAccess) -> Comma
         host.noop("the ACLs already exist")
         return
     report_changes(changes)
-    yield from change_access(question, wanted)
+    yield from change_access(connection, wanted)
 
 
 def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess) -> None:

@@ -264,5 +264,5 @@ def find_replication_factor_mismatches(found: ObservedAccess, wanted: DesiredAcc
         for name, item in sorted(wanted.topics.items())
         if item.replicas
         and name in found.topics
-        and any(len(copies) != item.replicas for copies in found.topics[name].replicas)
+        and any(len(replicas) != item.replicas for replicas in found.topics[name].replicas)
     ]

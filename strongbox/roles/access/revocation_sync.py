@@ -86,7 +86,7 @@ class RevocationContext:
 
 
 def find_revocation_drift(
-    name: str, question: ServerConnection, of: RevocationContext
+    name: str, connection: ServerConnection, of: RevocationContext
 ) -> list[str]:
     """Compare the revocation list with the ACLs that broker *name* reports; return a line per
     difference.
@@ -97,7 +97,7 @@ def find_revocation_drift(
         "access` removes it"
         for number in listed.invalid
     ]
-    missing, unlisted = compare_revocations(name, question, of, listed)
+    missing, unlisted = compare_revocations(name, connection, of, listed)
     differences += [
         f"{principal} is revoked, but DENY ACLs are missing in Kafka: run `strongbox run access`"
         for principal in missing
@@ -111,7 +111,7 @@ def find_revocation_drift(
 
 
 def compare_revocations(
-    name: str, question: ServerConnection, of: RevocationContext, listed: RevocationList
+    name: str, connection: ServerConnection, of: RevocationContext, listed: RevocationList
 ) -> tuple[list[str], list[str]]:
     """Return the listed principals whose DENY ACLs broker *name* lacks, and those that it reports
     as revoked and the list lacks.
@@ -125,10 +125,10 @@ def compare_revocations(
             listed.find_unlisted_revoked_principals(acls, of.declared),
         )
 
-    earlier = get_prefetched(host_call(prefetch_access, question), name)
+    earlier = get_prefetched(host_call(prefetch_access, connection), name)
     if earlier and not any(compare(earlier.acls)):
         return [], []
-    return compare(_fetch_acls(name, question))
+    return compare(_fetch_acls(name, connection))
 
 
 def select_operators(principals: Sequence[str]) -> list[str]:
@@ -137,7 +137,7 @@ def select_operators(principals: Sequence[str]) -> list[str]:
 
 @operation()
 def sync_revocations(
-    question: ServerConnection, of: RevocationContext, in_kafka: bool = True
+    connection: ServerConnection, of: RevocationContext, in_kafka: bool = True
 ) -> Commands:
     """Add principals that Kafka's DENY ACLs block to the local revocation list, and DENY ACLs for
     listed principals to Kafka. Removes no ACL.
@@ -148,7 +148,7 @@ def sync_revocations(
     if should_print_changes():
         for line in of.describe_unblockable_principals(listed):
             logger.warning(f"{host.print_prefix}{line}")
-    missing, unlisted = _compare_or_predict_revocations(question, of, listed)
+    missing, unlisted = _compare_or_predict_revocations(connection, of, listed)
     to_block = select_operators([*missing, *unlisted]) if of.block_on_workers else []
     to_deny = missing if in_kafka else []
     is_list_outdated = bool(unlisted or listed.invalid)
@@ -161,7 +161,7 @@ def sync_revocations(
     if of.block_on_workers and to_block:
         yield FunctionCommand(of.block_on_workers, (to_block,), {})
     if to_deny:
-        yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
+        yield from change_access(connection, DesiredAccess(acls=listed.deny_acls))
     if is_list_outdated:
         yield FunctionCommand(_add_to_revocation_list, (of, unlisted), {})
 

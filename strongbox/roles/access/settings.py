@@ -375,21 +375,21 @@ class AccessSettings(RoleSettings):
 def problems(
     settings: AccessSettings,
     brokers: int,
-    copies: int,
-    least: int,
+    replication_factor: int,
+    min_insync_replicas: int,
     super_users: Collection[str],
     domains: Collection[str] = (),
 ) -> list[str]:
     """Return a line for each topic or ACL entry that cannot work with this cluster's brokers.
 
-    :param copies: the default replication factor.
-    :param least: the default min.insync.replicas.
+    :param replication_factor: the default replication factor.
+    :param min_insync_replicas: the default min.insync.replicas.
     :param domains: the e-mail domains of the users who log in with OIDC.
     """
     errors = []
     for name, topic in settings.topics.items():
-        count = topic.replicas or copies
-        needed = int(topic.settings.get("min.insync.replicas", least))
+        count = topic.replicas or replication_factor
+        needed = int(topic.settings.get("min.insync.replicas", min_insync_replicas))
         if count > brokers:
             fix = "declare fewer replicas"
             if not topic.replicas:

@@ -23,14 +23,16 @@ PROTOCOLS, BETWEEN_BROKERS, SERVERS, ZOOKEEPER, ZOOKEEPER_TLS = PROPERTIES
 _WEAKER = {MIN_ISR: "1", "unclean.leader.election.enable": "true"}
 
 
-def broker_adoption_phase(properties: Mapping[str, str], ours: Collection[str] = ()) -> Phase:
+def broker_adoption_phase(
+    properties: Mapping[str, str], new_controllers: Collection[str] = ()
+) -> Phase:
     """Infer from a new broker's server.properties how far the takeover of an existing cluster has
     got.
 
     The properties do not change until the new controllers join the quorum (`SHARED`), so all
     earlier stages are reported as `JOINED`.
 
-    :param ours: the host names of the new controllers.
+    :param new_controllers: the host names of the new controllers.
     """
     protocols = [item.partition(":") for item in properties.get(PROTOCOLS, "").split(",")]
     plain = {name for name, _, protocol in protocols if protocol == "PLAINTEXT"}
@@ -42,7 +44,7 @@ def broker_adoption_phase(properties: Mapping[str, str], ours: Collection[str] =
     controller_hosts = {
         server.rpartition(":")[0] for server in properties.get(SERVERS, "").split(",")
     }
-    return Phase.SHARED if controller_hosts.intersection(ours) else Phase.JOINED
+    return Phase.SHARED if controller_hosts.intersection(new_controllers) else Phase.JOINED
 
 
 @dataclass(frozen=True)
@@ -50,7 +52,7 @@ class AdoptionStatus:
     """The observed progress of the takeover of an existing cluster.
 
     :param serves: all new brokers have joined the cluster.
-    :param ours: the IDs of the new brokers; any other is an old one.
+    :param new_brokers: the IDs of the new brokers; any other is an old one.
     :param lead: the brokers that lead partitions.
     :param have: the brokers that hold replicas.
     :param tried: the last connectivity test between the brokers failed.
@@ -65,7 +67,7 @@ class AdoptionStatus:
     """
 
     serves: bool
-    ours: Collection[int]
+    new_brokers: Collection[int]
     lead: Collection[int] = ()
     have: Collection[int] = ()
     tried: bool = False
@@ -137,12 +139,12 @@ def current_adoption_phase(of: AdoptionStatus) -> Phase:
     shared = Phase.SHARED if of.old_votes else Phase.KEPT
     if not of.serves:
         return shared if of.configured is Phase.SHARED else Phase.APART
-    ours = {*of.ours}
-    if {*of.lead} <= ours:
-        if not {*of.have} <= ours:  # old brokers may get new topics until they are gone
+    new_brokers = {*of.new_brokers}
+    if {*of.lead} <= new_brokers:
+        if not {*of.have} <= new_brokers:  # old brokers may get new topics until they are gone
             return Phase.LEAD
         return shared if of.configured is Phase.SHARED else Phase.MOVED
-    return Phase.FOLLOW if ours & {*of.have} else Phase.JOINED
+    return Phase.FOLLOW if new_brokers & {*of.have} else Phase.JOINED
 
 
 def next_adoption_phase(of: AdoptionStatus, back: bool, may_close: bool = False) -> Phase | str:
@@ -152,7 +154,7 @@ def next_adoption_phase(of: AdoptionStatus, back: bool, may_close: bool = False)
 
     :param may_close: the operator has confirmed the steps that cannot be rolled back.
     """
-    ours, current = {*of.ours}, current_adoption_phase(of)
+    new_brokers, current = {*of.new_brokers}, current_adoption_phase(of)
     if back:
         if of.configured >= Phase.SHARED:
             is_irreversible = of.configured > Phase.ALONE or (of.quorum[0] and not of.old_votes)
@@ -161,9 +163,9 @@ def next_adoption_phase(of: AdoptionStatus, back: bool, may_close: bool = False)
                 if is_irreversible
                 else Phase.MOVED
             )
-        if ours & {*of.lead}:
+        if new_brokers & {*of.lead}:
             return Phase.FOLLOW
-        if ours & {*of.have}:
+        if new_brokers & {*of.have}:
             return Phase.JOINED
         return (
             "nothing is left to roll back, as the old brokers have all partitions: to remove the "

@@ -80,7 +80,7 @@ def _explain_no_siem(it: CheckInput) -> str:
 def check_written(it: CheckInput) -> CheckResult:
     accepted = it.written_baseline
     is_reset = it.name in it.host.settings.reset and any(
-        line.startswith(AUDIT_RESET_PREFIX) for line in it.reset.off
+        line.startswith(AUDIT_RESET_PREFIX) for line in it.reset.exemptions
     )
     try:
         return evidence.check_log_written(it.status, it.name, it.host, accepted, is_reset)
@@ -98,10 +98,12 @@ def check_chain(it: CheckInput) -> CheckResult:
         return it.reset
     result = it.compare_chains()
     if not it.checkpoints and evidence.has_older_events(it.chains):
-        result = replace(result, unclear=[*result.unclear, _NO_CHECKPOINT])
-    if not result.wrong:
+        result = replace(result, unknown=[*result.unknown, _NO_CHECKPOINT])
+    if not result.findings:
         return result
-    return replace(result, wrong=[*result.wrong[:-1], f"{result.wrong[-1]}. {_advise_reset(it)}"])
+    return replace(
+        result, findings=[*result.findings[:-1], f"{result.findings[-1]}. {_advise_reset(it)}"]
+    )
 
 
 def _advise_reset(it: CheckInput) -> str:
@@ -124,7 +126,7 @@ def check_retention(it: CheckInput) -> CheckResult:
 
 @define_check(
     "audit.sent", "All audit events, except those of the last few minutes, have left the host",
-    "PCI 10.3.3", "AU-4(1)", "AU-9", off=_explain_no_siem,
+    "PCI 10.3.3", "AU-4(1)", "AU-9", disabled_by=_explain_no_siem,
 )  # fmt: skip
 def check_sent(it: CheckInput) -> CheckResult:
     return evidence.check_delivery_lag(it.status, it.host)
@@ -132,7 +134,7 @@ def check_sent(it: CheckInput) -> CheckResult:
 
 @define_check(
     "audit.arrives", "A test audit event from the host reaches the declared SIEM",
-    "PCI 10.3.3", "AU-4(1)", off=_explain_no_siem,
+    "PCI 10.3.3", "AU-4(1)", disabled_by=_explain_no_siem,
 )  # fmt: skip
 def check_arrival(it: CheckInput) -> CheckResult:
     return evidence.check_test_event_arrives(it.name, it.host)

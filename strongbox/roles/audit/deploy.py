@@ -30,7 +30,7 @@ def _announce_deleted_events(settings: AuditSettings, config: ManagedFile) -> No
     state = get_path_states([config.path])[config.path]
     if state.kind is not PathKind.FILE or state.sha256 == config.sha256:
         return
-    probe = make_probe_query(probe_audit_limits, config.path, blank=dict[str, float]())
+    probe = make_probe_query(probe_audit_limits, config.path, on_new_host=dict[str, float]())
     current = require_fact(get_cached_or_query(probe), "the audit log's retention")
     if settings.keep_days < current.get("days", 0):
         warn_of_destructive_change(

@@ -84,10 +84,10 @@ def inspect_logs(
 def make_logs_probe(
     checkpoints: Sequence[Checkpoint], written: Sequence[str] = ()
 ) -> fact_cache.HostQuery[AuditLogStatus]:
-    blank = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
+    on_new_host = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
     searched_ms = _find_last_search(checkpoints, written)
     return fact_cache.make_probe_query(
-        probe_audit_logs, CONFIG, searched_ms, blank=blank, limit_s=_READ_LIMIT_S
+        probe_audit_logs, CONFIG, searched_ms, on_new_host=on_new_host, limit_s=_READ_LIMIT_S
     )
 
 
@@ -314,20 +314,20 @@ def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResu
     chains = verify_recent_chains(name, host, ())
     accepted = _compare(chains, ChainBaseline(), host).defects
     result = check_against_baseline(name, host, chains, ChainBaseline(accepted=accepted))
-    if result.unclear:
+    if result.unknown:
         fix = "the checkpoints were not reset: repeat that once the host's services log events"
-        return replace(before, unclear=[f"{line}, so {fix}" for line in result.unclear])
-    if result.wrong:
+        return replace(before, unknown=[f"{line}, so {fix}" for line in result.unknown])
+    if result.findings:
         problem = (
             "a log has too many breaks to list, so the checkpoints were not reset: repeat that "
             f"once the breaks are more than {CHAIN_DAYS} days old"
         )
-        return replace(before, unclear=[*before.unclear, problem])
+        return replace(before, unknown=[*before.unknown, problem])
     operator = current_operator_deploy_tag().partition(":")[0] or "unknown"
     record = f"{AUDIT_RESET_PREFIX}{operator}: {host.settings.reset_reason.strip()}"
-    dismissed = "; ".join([*before.wrong, *before.unclear]) or "no finding"
-    evidence = f"{result.seen}. The reset dismissed: {dismissed}"
-    return replace(result, seen=evidence, off=[record, *result.off])
+    dismissed = "; ".join([*before.findings, *before.unknown]) or "no finding"
+    evidence = f"{result.evidence}. The reset dismissed: {dismissed}"
+    return replace(result, evidence=evidence, exemptions=[record, *result.exemptions])
 
 
 def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
@@ -348,7 +348,7 @@ def check_test_event_arrives(name: str, host: AuditHost) -> CheckResult:
         CONFIG,
         mark,
         _DELIVERY_TIMEOUT_S,
-        blank="no test event was logged",
+        on_new_host="no test event was logged",
     )
     if problem := require_fact(
         get_cached_or_query(probe, name), "the delivery status of the test event"

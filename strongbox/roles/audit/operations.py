@@ -22,7 +22,10 @@ from strongbox.services.systemd_commands import HELPER_START_TIMEOUT_S, start_un
 def make_forwarder_probe(node: AuditHost) -> HostQuery[bool]:
     """Return a probe for whether the audit forwarder is running with its current files."""
     return fact_cache.make_probe_query(
-        is_forwarder_current, UNIT, [item.path for item in render_audit_files(node)], blank=False
+        is_forwarder_current,
+        UNIT,
+        [item.path for item in render_audit_files(node)],
+        on_new_host=False,
     )
 
 

@@ -204,7 +204,7 @@ class BundleClient:
 class ClientCertIssuer:
     """Issues certificates to applications, users and operators, and records who has which."""
 
-    authorities: ClusterCas
+    cas: ClusterCas
     keyring: CaKeyring
     lifetime: datetime.timedelta
     now: datetime.datetime
@@ -221,7 +221,7 @@ class ClientCertIssuer:
         )
 
     def issuing_ca(self, spec: LeafSpec) -> CertificateAuthority:
-        return self.authorities.get_client_cert_issuer(spec.authority, self.now)
+        return self.cas.get_client_cert_issuer(spec.ca_name, self.now)
 
     def issue(self, spec: LeafSpec) -> IssuedLeaf:
         spec = replace(spec, key_type=self.key_type)
@@ -236,12 +236,12 @@ class ClientCertIssuer:
 
     @property
     def keys(self) -> ClientKeys:
-        return ClientKeys.locate(self.authorities.folder, self.keyring.trust_dir)
+        return ClientKeys.locate(self.cas.folder, self.keyring.trust_dir)
 
     def require_key_may_be_generated(self, client: BundleClient) -> None:
         """Raise BundleError if the trust anchor or the record says that a client keeps its key."""
         who = (client.name, client.operator, client.listener)
-        record = issued_client_certs.find_issued_cert_record(self.authorities.folder, *who)
+        record = issued_client_certs.find_issued_cert_record(self.cas.folder, *who)
         principal = issued_client_certs.format_client_principal(client.name, client.operator)
         name = issued_client_certs.format_bundle_name(principal, client.listener)
         if not (name in self.keys.list_own_key_bundles() or (record and record.options.key)):
@@ -264,11 +264,11 @@ class ClientCertIssuer:
 
     @property
     def directory(self) -> CaDirectory:
-        return CaDirectory(self.authorities, self.keyring, self.now)
+        return CaDirectory(self.cas, self.keyring, self.now)
 
     @property
     def records(self) -> TrustedRecords:
-        return TrustedRecords.locate(self.authorities.folder, self.keyring.trust_dir)
+        return TrustedRecords.locate(self.cas.folder, self.keyring.trust_dir)
 
     def authenticate(self, name: CaName) -> TrustAnchor:
         """Return a trust anchor that covers the CA's files, or raise."""
@@ -278,7 +278,7 @@ class ClientCertIssuer:
         """Return the verified CA certificates, external roots included, for a bundle's
         truststore.
         """
-        cas = self.authorities
+        cas = self.cas
         roots = (
             external_ca.read_external_roots(cas.folder, self.now) if name is CaName.CLIENTS else ()
         )
@@ -296,7 +296,7 @@ class ClientCertIssuer:
         entry = trust_anchor.make_output_entry(identity, identity.options.out)
         if entry and self.authenticate(identity.ca_name).describe_unlisted(entry):
             raise BundleError(
-                f"the record of {identity.principal} in {self.authorities.folder} names "
+                f"the record of {identity.principal} in {self.cas.folder} names "
                 f"{identity.options.out!r} as the folder for its private key, but the trust anchor "
                 "does not, so anyone could have changed it: confirm the folder, or choose "
                 "another, with --out"
@@ -311,7 +311,7 @@ class ClientCertIssuer:
         taken = [f"--{key}" for key, value in recorded.items() if value and key not in given]
         if taken and (problem := self.records.find_problem(identity)):
             raise BundleError(
-                f"the record of {identity.bundle_name} in {self.authorities.folder} {problem}, so "
+                f"the record of {identity.bundle_name} in {self.cas.folder} {problem}, so "
                 "anyone could have chosen its options: restore it from Git, or give "
                 + " and ".join(taken)
             )
@@ -325,7 +325,7 @@ class ClientCertIssuer:
         A new client is recorded first, so that no certificate exists unrecorded. A renewal is
         written first, so that no certificate is recorded that the client does not have.
         """
-        folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
+        folder, who = self.cas.folder, (identity.name, identity.operator, identity.listener)
         self.add_to_anchor(trust_anchor.make_output_entry(identity, identity.options.out))
         if identity.options.key:
             self.keys.add_own_key(identity)
@@ -392,15 +392,15 @@ def create_bundle(
     target = (parent / client.name).absolute()
     old_folder = former or target
     used_at = resolve_bundle_install_path(target, location)
-    spec = client.certificate_spec(issuer.authorities.cluster)
+    spec = client.certificate_spec(issuer.cas.cluster)
     ca_certificate = issuer.issuing_ca(spec).certificate
-    owner = _describe_owner(client, issuer.authorities.cluster)
+    owner = _describe_owner(client, issuer.cas.cluster)
     given_options = [key for key, value in (("days", days), ("location", location)) if value]
     in_doubt = False
     with _lock_bundle_for_writing(target):
         # 1. Check that the bundle may be written.
         previous = issued_client_certs.find_issued_cert_record(
-            issuer.authorities.folder, client.name, client.operator, client.listener
+            issuer.cas.folder, client.name, client.operator, client.listener
         )
         if client.gets_certificate and not client.public_key:
             issuer.require_key_may_be_generated(client)
@@ -422,7 +422,7 @@ def create_bundle(
             issuer.require_listed_options(previous, given_options)
 
         # 3. Issue the certificate.
-        trusted = issuer.trusted_certificates(spec.authority)
+        trusted = issuer.trusted_certificates(spec.ca_name)
         if days:
             issuer = replace(issuer, lifetime=datetime.timedelta(days=days))
         issued = _issue_credentials(client, issuer, spec, ca_certificate)
@@ -588,8 +588,8 @@ def _keep_edits_from_old_bundle(
 def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
     git.refuse_tracked_secrets(folder, [folder / IDENTITY])
-    spec = certificate_profiles.prometheus(issuer.authorities.cluster)
-    trusted = issuer.trusted_certificates(spec.authority)
+    spec = certificate_profiles.prometheus(issuer.cas.cluster)
+    trusted = issuer.trusted_certificates(spec.ca_name)
     leaf = issuer.issue(spec)
 
     def write() -> None:
@@ -941,8 +941,8 @@ def _check_bundle_may_be_written(
     if not target.exists():
         return
     names = {path.name for path in target.iterdir() if not _OF_FILE_MANAGERS.fullmatch(path.name)}
-    ours = _MAY_HOLD | {CERTIFICATE} if is_bundle_for_csr(target) else _MAY_HOLD
-    foreign = sorted(names - ours - {*kept})
+    allowed = _MAY_HOLD | {CERTIFICATE} if is_bundle_for_csr(target) else _MAY_HOLD
+    foreign = sorted(names - allowed - {*kept})
     if foreign:
         raise BundleError(
             f"{target} contains files that are not part of a bundle ({', '.join(foreign[:3])}): "

@@ -48,7 +48,7 @@ def find_renewal_reason(
 
     :param location: where its declared delivery installs the bundle; None if it has none.
     """
-    (status,) = report_client_certificates([client], issuer.authorities, fraction, issuer.now)
+    (status,) = report_client_certificates([client], issuer.cas, fraction, issuer.now)
     if location is None:
         return status.problem
     if client.options.undelivered:

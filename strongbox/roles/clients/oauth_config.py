@@ -43,7 +43,7 @@ class OAuthClientConfig:
     :param claim: the claim that identifies the token's owner.
     :param values: the values that the claim may have; a domain begins with an ``@``.
     :param person_client: the OIDC client through which users log in; empty for an application.
-    :param authorities: the CAs of the provider's TLS certificate, unless it is publicly trusted.
+    :param provider_cas: the CAs of the provider's TLS certificate, unless it is publicly trusted.
     :param client, secret: the application's client ID and secret, once they are known.
     :param proof: the claims by which brokers recognize an application's own token.
     :param required_scope: the scopes that brokers require, in place of an audience.
@@ -57,7 +57,7 @@ class OAuthClientConfig:
     values: Sequence[str]
     scope: str = ""
     person_client: str = ""
-    authorities: Sequence[x509.Certificate] = ()
+    provider_cas: Sequence[x509.Certificate] = ()
     client: str = ""
     secret: Secret | None = None
     proof: Proof = field(default_factory=dict)
@@ -150,7 +150,7 @@ class OAuthClientConfig:
             "clientSecret": self._client_secret,
             "scope": self.scope,
         }
-        if self.authorities:
+        if self.provider_cas:
             options["ssl.truststore.type"] = "PEM"
             options["ssl.truststore.location"] = f"{place}/{PROVIDER}"
         pairs = (f'{name}="{escape_jaas_value(value)}"' for name, value in options.items() if value)
@@ -177,7 +177,7 @@ class OAuthClientConfig:
             "sasl.oauthbearer.scope": self.scope,
             "sasl.oauthbearer.token.endpoint.url": self.endpoint,
             SUBJECT_CLAIM: self._librdkafka_subject_claim,
-            "https.ca.location": f"{place}/{PROVIDER}" if self.authorities else system_cas,
+            "https.ca.location": f"{place}/{PROVIDER}" if self.provider_cas else system_cas,
         }
 
     def provider_ca_and_login_files(self) -> dict[str, bytes]:
@@ -185,8 +185,8 @@ class OAuthClientConfig:
         needed.
         """
         found = {}
-        if self.authorities:
-            found[PROVIDER] = keystores.encode_pem_certificates(self.authorities)
+        if self.provider_cas:
+            found[PROVIDER] = keystores.encode_pem_certificates(self.provider_cas)
         if self.person_client:
             found[LOGIN] = bundle_program(
                 Path(__file__).parent / "standalone/oidc_login.py"

@@ -26,7 +26,7 @@ _PURPOSES = {
 
 
 def make_tasks_probe() -> HostQuery[HostTasks]:
-    return make_probe_query(probe_background_tasks, blank=HostTasks())
+    return make_probe_query(probe_background_tasks, on_new_host=HostTasks())
 
 
 def evaluate_tasks(found: HostTasks) -> CheckResult:
@@ -35,14 +35,14 @@ def evaluate_tasks(found: HostTasks) -> CheckResult:
         for failure in found.disk_failures
     ]
     findings += [line for task in found.tasks if (line := _describe_problem(task))]
-    unclear = [
+    unknown = [
         f"{unit} reports no background task, as it is still starting or an earlier release "
         "started it: run `strongbox run site`"
         for unit in found.without_report
     ]
     names = ", ".join(f"{task.unit} {task.thread}".strip() for task in found.tasks)
     evidence = f"the last success of {names}" if names else "no service runs"
-    return CheckResult(findings, PassEvidence(len(found.tasks), evidence), unclear)
+    return CheckResult(findings, PassEvidence(len(found.tasks), evidence), unknown)
 
 
 def _describe_problem(task: TaskState) -> str:

@@ -14,7 +14,7 @@ ForbiddenKeys = Mapping[str, Sequence[str]]
 
 
 def make_key_access_probe(forbidden: ForbiddenKeys) -> HostQuery[dict[str, KeyAccess]]:
-    return make_probe_query(probe_key_access, forbidden, blank=dict[str, KeyAccess]())
+    return make_probe_query(probe_key_access, forbidden, on_new_host=dict[str, KeyAccess]())
 
 
 def check_key_isolation(name: str, forbidden: ForbiddenKeys) -> CheckResult:
@@ -24,10 +24,10 @@ def check_key_isolation(name: str, forbidden: ForbiddenKeys) -> CheckResult:
 
 
 def evaluate_key_access(forbidden: ForbiddenKeys, found: Mapping[str, KeyAccess]) -> CheckResult:
-    findings, unclear, tried = [], [], []
+    findings, unknown, tried = [], [], []
     for account, paths in forbidden.items():
         if (access := found.get(account)) is None:
-            unclear.append(f"the account {account} does not exist: run `strongbox run site`")
+            unknown.append(f"the account {account} does not exist: run `strongbox run site`")
             continue
         tried.append(account if access.by_process is None else f"{account} and its process")
         for path in paths:
@@ -42,7 +42,7 @@ def evaluate_key_access(forbidden: ForbiddenKeys, found: Mapping[str, KeyAccess]
                     f"overrides (systemctl cat {account}), restart it, then replace the key"
                 )
             elif path in access.missing:
-                unclear.append(f"{path} does not exist: run `strongbox run site`")
+                unknown.append(f"{path} does not exist: run `strongbox run site`")
     count = len({path for paths in forbidden.values() for path in paths})
     text = f"none of {count} key and password files could be opened by {', '.join(tried)}"
-    return CheckResult(findings, PassEvidence(len(tried), text), [*dict.fromkeys(unclear)])
+    return CheckResult(findings, PassEvidence(len(tried), text), [*dict.fromkeys(unknown)])

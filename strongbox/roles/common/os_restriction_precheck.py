@@ -74,7 +74,7 @@ def make_restrictions_probe(
     """Return the probe for what would block a service with these ports and this base folder."""
     folders = [SOFTWARE, base_dir, _PROGRAMS]
     return make_probe_query(
-        probe_host_restrictions, sorted({*ports}), folders, unit, blank=HostRestrictions()
+        probe_host_restrictions, sorted({*ports}), folders, unit, on_new_host=HostRestrictions()
     )
 
 

@@ -8,13 +8,13 @@ from strongbox.engine.current_host import is_host_in_limit
 from strongbox.engine.file_operations import ensure_files_and_folders
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connect.operations import CONNECT, Workers
-from strongbox.services.lifecycle import OfHost
+from strongbox.services.lifecycle import HostPredicate
 
 configure, reload_on_current_host = CONNECT.configure, CONNECT.reload_certs_on_current_host
 restart_all, reload_certificates = CONNECT.restart_all, CONNECT.reload_certificates
 
 
-def roll_workers(workers: Workers, stores_due: OfHost) -> None:
+def roll_workers(workers: Workers, stores_due: HostPredicate) -> None:
     """Start stopped Connect workers, then restart outdated ones. Call on every host."""
     for name, observed in CONNECT.observe_all(workers).items():
         node = workers[name]
@@ -36,7 +36,7 @@ def block_revoked_operators(node: ConnectHost) -> None:
 
 
 def start_stopped_workers(
-    workers: Workers, closed: OfHost, *, restart_follows: bool = False
+    workers: Workers, closed: HostPredicate, *, restart_follows: bool = False
 ) -> None:
     """Start the stopped Connect workers, in any order, as they keep no data. Call on every host."""
     CONNECT.start_stopped(workers, (), closed, restart_follows=restart_follows)

@@ -43,7 +43,7 @@ def evaluate_rest_api_access(node: ConnectHost, asks: str, identity: Sequence[st
     try:
         entries = make_rest_access_list_probe().run_on(inventory.get_host(node.worker.name))
     except HostCallError as error:
-        return CheckResult(findings, PassEvidence(0, ""), unclear=[str(error)])
+        return CheckResult(findings, PassEvidence(0, ""), unknown=[str(error)])
     if entries is None:
         findings.append(f"{node.server} enforces no list of operators: run `strongbox run site`")
     findings += [

@@ -25,14 +25,14 @@ def make_worker_probe(node: ConnectHost) -> HostQuery[ObservedWorker]:
         node.server,
         [*node.rest_credential_paths],
         node.properties,
-        blank=ObservedWorker(askable=False),
+        on_new_host=ObservedWorker(is_queryable=False),
     )
 
 
 def make_other_workers_health_probe(node: ConnectHost) -> HostQuery[dict[str, str]]:
     """Return the probe that lists the other workers that are unhealthy, each with the reason."""
     return make_probe_query(
-        find_unhealthy_workers, [*node.others], [*node.rest_credential_paths], blank={}
+        find_unhealthy_workers, [*node.others], [*node.rest_credential_paths], on_new_host={}
     )
 
 
@@ -42,8 +42,8 @@ def make_rest_rejection_probe(server: str, identity: Sequence[str]) -> HostQuery
     :param identity: the keystore, truststore and password file of a host that should have no
         access.
     """
-    return make_probe_query(is_rejected_by_rest_api, server, [*identity], blank=None)
+    return make_probe_query(is_rejected_by_rest_api, server, [*identity], on_new_host=None)
 
 
 def make_rest_access_list_probe() -> HostQuery[list[str] | None]:
-    return make_probe_query(read_enforced_rest_access_list, ENFORCED, LIST, blank=None)
+    return make_probe_query(read_enforced_rest_access_list, ENFORCED, LIST, on_new_host=None)

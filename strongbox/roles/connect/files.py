@@ -106,7 +106,7 @@ class ConnectHost(JavaServiceHost):
     """Everything that is needed to configure one Connect worker.
 
     :param brokers: ``host:port`` of the broker listeners that workers connect to.
-    :param copies: the replication factor of Connect's internal topics.
+    :param replication_factor: the replication factor of Connect's internal topics.
     :param rest: the store of the REST API; always PKCS#12, as Jetty opens it.
     :param kafka: the store with the certificate that the worker presents to brokers.
     :param others: ``host:port`` of each other worker's REST API.
@@ -118,7 +118,7 @@ class ConnectHost(JavaServiceHost):
     settings: ConnectSettings
     worker: ConnectWorker
     brokers: Sequence[str]
-    copies: int
+    replication_factor: int
     rest: StoreFilePaths
     kafka: StoreFilePaths
     others: Sequence[str] = ()

@@ -46,7 +46,7 @@ def check_plugin_compatibility(plugin: PluginArchive, kafka: Archive) -> None:
     Classes that the worker lacks already cause only a warning: the plugin may never load them.
     """
     current_libs = require_fact(
-        make_probe_query(probe_kafka_libs_folder, _UNIT, blank="").run_on(host),
+        make_probe_query(probe_kafka_libs_folder, _UNIT, on_new_host="").run_on(host),
         "the worker's Kafka release",
     )
     is_new, upgrades = (
@@ -73,7 +73,9 @@ def check_plugin_compatibility(plugin: PluginArchive, kafka: Archive) -> None:
     lost: list[str] = []
     if upgrades and not plugin.allow_missing_classes:
         lost = require_fact(
-            make_probe_query(find_classes_in_jars, current_libs, missing, blank=lost).run_on(host),
+            make_probe_query(find_classes_in_jars, current_libs, missing, on_new_host=lost).run_on(
+                host
+            ),
             "the worker's jars",
         )
     problem = (

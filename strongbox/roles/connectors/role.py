@@ -29,7 +29,7 @@ class ConnectorsHost:
     :param names: the names of all connectors.
     :param plugins: returns the plugins. It is a function, so that their archives need to exist only
         when it is called.
-    :param question: how to reach the REST API; set only on the one worker through which the
+    :param connection: how to reach the REST API; set only on the one worker through which the
         cluster's connectors are checked.
     :param configs: returns each connector's configuration for the REST API.
     :param converter: returns the message encryption converter, if strongbox has to provide it.
@@ -38,7 +38,7 @@ class ConnectorsHost:
     worker: ConnectWorker
     names: Sequence[str]
     plugins: Callable[[], Sequence[PluginArchive]]
-    question: WorkerConnection | None
+    connection: WorkerConnection | None
     configs: Callable[[], Mapping[str, Config]]
     converter: Callable[[], EncryptionConverter | None] = lambda: None
 

@@ -30,14 +30,17 @@ from strongbox.roles.controller.operations import (
     unregister_old_controllers,
 )
 from strongbox.services.broker_controller_common import QuorumAccess
-from strongbox.services.lifecycle import OfHost
+from strongbox.services.lifecycle import HostPredicate
 
 configure, reload_on_current_host = CONTROLLER.configure, CONTROLLER.reload_certs_on_current_host
 restart_all, reload_certificates = CONTROLLER.restart_all, CONTROLLER.reload_certificates
 
 
 def prepare_quorum_for_new_voters(
-    quorum: QuorumAccess | None, ours: Collection[int], taken: Collection[int], first: bool = False
+    quorum: QuorumAccess | None,
+    new_ids: Collection[int],
+    taken: Collection[int],
+    first: bool = False,
 ) -> None:
     """Make the KRaft quorum of a cluster that strongbox is taking over dynamic, so that new
     controllers can join as voters.
@@ -45,13 +48,13 @@ def prepare_quorum_for_new_voters(
     Call on every host. Raises OperationError if a new controller's ID is already in use.
 
     :param quorum: how to reach the controllers; set only on the host that sends the requests.
-    :param ours: the IDs of the new controllers.
+    :param new_ids: the IDs of the new controllers.
     :param taken: the declared IDs of the existing cluster's brokers and controllers.
     :param first: no new controller has run yet, so every present voter is an old one.
     """
     if first and quorum:
         taken = {*taken, *(item.id for item in require_quorum_status(host.name, quorum).voters)}
-    if both := sorted({*ours} & {*taken}):
+    if both := sorted({*new_ids} & {*taken}):
         raise OperationError(
             f"controller_id: {', '.join(map(str, both))} is already a node ID in the old cluster, "
             "and the node that has it would lose its vote: choose unused IDs, such as "
@@ -66,7 +69,10 @@ def prepare_quorum_for_new_voters(
 
 
 def remove_quorum_voters(
-    quorum: QuorumAccess | None, ours: Collection[int], old: Collection[int], of_ours: bool = False
+    quorum: QuorumAccess | None,
+    new_ids: Collection[int],
+    old: Collection[int],
+    remove_new: bool = False,
 ) -> None:
     """Remove the original controllers of a cluster that strongbox is taking over from the KRaft
     voters.
@@ -74,21 +80,21 @@ def remove_quorum_voters(
     Call on every host; see `remove_voters`.
 
     :param quorum: how to reach the controllers; set only on the host that sends the requests.
-    :param of_ours: remove strongbox's new controllers instead.
+    :param remove_new: remove strongbox's new controllers instead.
     """
     if quorum:
         remove_voters(
             name="Kafka controller: remove voters",
             quorum=quorum,
-            ours=ours,
+            new_ids=new_ids,
             old=old,
-            of_ours=of_ours,
+            remove_new=remove_new,
         )
     barrier(name="wait for all hosts: voters are removed", label="voters are removed")
 
 
 def roll_controllers(
-    controllers: Controllers, brokers_have_data: Callable[[], bool], stores_due: OfHost
+    controllers: Controllers, brokers_have_data: Callable[[], bool], stores_due: HostPredicate
 ) -> None:
     """Start stopped controllers, then restart outdated ones, the active one last.
 
@@ -119,7 +125,7 @@ def set_min_isr_and_unregister_old(controllers: Controllers) -> None:
 
 
 def stop_and_wipe_controllers(
-    controllers: Controllers, brokers_tell: Callable[[], bool] = lambda: True
+    controllers: Controllers, brokers_show_migration: Callable[[], bool] = lambda: True
 ) -> None:
     """Stop all controllers and delete their configuration and data, to roll back to ZooKeeper.
 
@@ -127,13 +133,13 @@ def stop_and_wipe_controllers(
     deploy can finish the job. A deploy that leaves out a remaining controller (--limit) is refused:
     brokers would take over from controllers that are still active.
 
-    :param brokers_tell: returns whether any broker's configuration shows that the migration to
-        KRaft was not finalised. If none does, controllers with data are not wiped. Called only if a
-        controller has data.
+    :param brokers_show_migration: returns whether any broker's configuration shows that the
+        migration to KRaft was not finalised. If none does, controllers with data are not wiped.
+        Called only if a controller has data.
     """
     observed = CONTROLLER.observe_all(controllers)
     kept = [name for name, item in observed.items() if item.has_data]
-    if kept and not brokers_tell():
+    if kept and not brokers_show_migration():
         raise OperationError(
             f"{', '.join(kept)}: these controllers have data, and no host has a configuration that "
             "shows whether the migration to KRaft was finalised (by a run with --data "
@@ -178,7 +184,7 @@ def has_leader(controllers: Controllers) -> bool:
 def start_stopped(
     controllers: Controllers,
     brokers_have_data: Callable[[], bool],
-    closed: OfHost,
+    closed: HostPredicate,
     *,
     restart_follows: bool = False,
 ) -> None:
@@ -198,7 +204,7 @@ def start_stopped(
     # serving.
     complete = (
         quorum_serves
-        or any(item.running and not item.askable for item in observed.values())
+        or any(item.running and not item.is_queryable for item in observed.values())
         or all(item.has_data for item in observed.values())
     )
     start_last = restart_safety.select_controllers_to_start_last(

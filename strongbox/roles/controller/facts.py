@@ -22,7 +22,7 @@ def make_controller_probe(node: ControllerHost) -> HostQuery[ObservedController]
         node.properties,
         node.layout.data,
         node.quorum.client,
-        blank=ObservedController(askable=False),
+        on_new_host=ObservedController(is_queryable=False),
     )
 
 
@@ -31,4 +31,4 @@ def make_quorum_probe(controllers: QuorumAccess) -> HostQuery[ObservedQuorum | N
 
     :param controllers: the addresses and credentials with which the probed host reaches them.
     """
-    return make_probe_query(probe_quorum, controllers.client, blank=None)
+    return make_probe_query(probe_quorum, controllers.client, on_new_host=None)

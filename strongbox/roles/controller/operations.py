@@ -212,27 +212,27 @@ def enable_dynamic_quorum(quorum: QuorumAccess) -> Commands:
 
 @operation()
 def remove_voters(
-    quorum: QuorumAccess, ours: Collection[int], old: Collection[int], of_ours: bool
+    quorum: QuorumAccess, new_ids: Collection[int], old: Collection[int], remove_new: bool
 ) -> Commands:
     """Remove the adopted cluster's old controllers from the KRaft voters, or else the new ones.
 
-    + ours: the IDs of the new controllers
+    + new_ids: the IDs of the new controllers
     + old: the IDs of the old controllers, as far as they are known
-    + of_ours: remove the new controllers instead of the old ones
+    + remove_new: remove the new controllers instead of the old ones
     """
     status = require_quorum_status(host.name, quorum)
     voters = {item.id for item in status.voters}
-    to_remove = sorted(voters & {*ours} if of_ours else voters - {*ours})
+    to_remove = sorted(voters & {*new_ids} if remove_new else voters - {*new_ids})
     if (
         behind := []
-        if of_ours
-        else [id_ for id_ in sorted(ours) if not status.is_node_caught_up(id_, True)]
+        if remove_new
+        else [id_ for id_ in sorted(new_ids) if not status.is_node_caught_up(id_, True)]
     ):
         raise OperationError(
             f"controllers {', '.join(map(str, behind))} are not voters yet, or lag behind the "
             "metadata log: run `strongbox run site` first. Nothing was changed"
         )
-    if old and (undeclared := {*to_remove} - {*ours, *old}):
+    if old and (undeclared := {*to_remove} - {*new_ids, *old}):
         raise OperationError(
             f"controllers {', '.join(map(str, sorted(undeclared)))} are voters, but are neither in "
             "kafka_joins nor in the inventory: add old controllers to `controllers` in kafka_joins "
@@ -246,10 +246,10 @@ def remove_voters(
             f"remove {', '.join(map(str, to_remove))} from the voters",
             is_destructive=True,
             is_cluster_wide=True,
-            approved_by=() if of_ours else ("adopt_finalise",),
+            approved_by=() if remove_new else ("adopt_finalise",),
         )
     )
-    if not of_ours:
+    if not remove_new:
         yield _change_quorum(
             host_call(require_kafka_4_4_controllers, quorum.client, to_remove), *to_remove
         )

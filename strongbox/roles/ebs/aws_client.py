@@ -315,7 +315,7 @@ class EbsAwsClient:
             manager=metadata["KeyManager"],
             spec=metadata["KeySpec"],
             usage=metadata["KeyUsage"],
-            ours=has_cluster_tag,
+            is_managed=has_cluster_tag,
             rotation_days=days,
             policy=json.loads(policy),
         )

@@ -66,7 +66,7 @@ class VolumeRef:
 class KmsKeyState:
     """The observed state of a KMS key.
 
-    :param ours: the key has this cluster's tag, so strongbox manages its policy and rotation.
+    :param is_managed: the key has this cluster's tag, so strongbox manages its policy and rotation.
     :param rotation_days: None if rotation is off.
     """
 
@@ -75,7 +75,7 @@ class KmsKeyState:
     manager: str = "CUSTOMER"
     spec: str = "SYMMETRIC_DEFAULT"
     usage: str = "ENCRYPT_DECRYPT"
-    ours: bool = True
+    is_managed: bool = True
     rotation_days: int | None = None
     policy: Mapping[str, object] = field(default_factory=dict)
 

@@ -172,7 +172,7 @@ def check_volumes_in_aws(
         for name, key in recorded.items()
         if name in disks and (problem := _explain_deviation(disks[name], settings, key))
     ]
-    unclear = [
+    unknown = [
         f"{name} does not exist in {region} in this AWS account: check AWS_PROFILE and ebs_region"
         for name in recorded
         if name not in disks
@@ -184,18 +184,18 @@ def check_volumes_in_aws(
     sharing = partial(_describe_sharing, aws)
     for volume_ref in filter(is_reported_here, volume_refs):
         if volume_ref.volume in luks_names and declared.get(volume_ref, "luks") == "luks":
-            unclear += _list_possible_luks_leftovers(
+            unknown += _list_possible_luks_leftovers(
                 volume_ref, storage, volume_ref in declared, sharing
             )
         else:
             findings += _list_leftovers(volume_ref, storage, recorded, sharing)
             certain, possible = _list_snapshot_copies(volume_ref, storage, sharing)
             findings += certain
-            unclear += [*possible, *_list_recycled(volume_ref, storage)]
+            unknown += [*possible, *_list_recycled(volume_ref, storage)]
     summary = ", ".join(f"{name} under {disk.key}" for name, disk in sorted(disks.items()))
     if storage.unread:
         summary += f"; not searched for unencrypted copies: {'; '.join(storage.unread)}"
-    return CheckResult(findings, PassEvidence(len(disks), f"AWS reports {summary}"), unclear)
+    return CheckResult(findings, PassEvidence(len(disks), f"AWS reports {summary}"), unknown)
 
 
 def is_root_volume_encrypted(settings: EbsSettings, instances: Sequence[str]) -> bool | None:
@@ -248,7 +248,7 @@ def _list_possible_luks_leftovers(
     current = [disk for disk in disks if is_declared and disk.stage is ReencryptionStage.CURRENT]
     in_use = {disk.id for disk in current}
     snapshots = storage.unencrypted_snapshots.get(volume_ref, ())
-    unclear = [
+    unknown = [
         f"{disk.id} ({_describe_owner(volume_ref)}) is detached, so nothing shows that it holds "
         "LUKS: attach it, as `strongbox run ebs` does"
         for disk in current
@@ -256,7 +256,7 @@ def _list_possible_luks_leftovers(
     ]
     claiming = sorted(disk.id for disk in tagged if disk.stage is ReencryptionStage.CURRENT)
     if current and len(claiming) > 1:
-        unclear = [
+        unknown = [
             f"{' and '.join(claiming)} are each tagged as {_describe_owner(volume_ref)}, so one "
             "may be unencrypted: keep the one with the host's current data, and delete the "
             "others and their snapshots once nobody needs them"
@@ -265,7 +265,7 @@ def _list_possible_luks_leftovers(
     for item in sorted(snapshots, key=lambda item: item.id):
         if item.volume not in in_use:
             leftovers[item.id] = sharing(item)
-    return unclear + [
+    return unknown + [
         f"{name} ({_describe_owner(volume_ref)}) is unencrypted unless it holds LUKS: if it does, "
         f"remove its tag {CLUSTER} (for a snapshot, also its volume's); otherwise delete it once "
         f"nobody needs the data{shared}"

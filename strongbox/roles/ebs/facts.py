@@ -31,5 +31,5 @@ def record_request_command(name: str, request: VolumeRequest | None) -> StringCo
 
 
 def make_host_disks_probe(unit: str, targets: Sequence[str]) -> HostQuery[ObservedHostDisks]:
-    blank = ObservedHostDisks((), {}, False, {}, blind=True)
-    return make_probe_query(probe_host_disks, ROOT, unit, targets, blank=blank)
+    on_new_host = ObservedHostDisks((), {}, False, {}, blind=True)
+    return make_probe_query(probe_host_disks, ROOT, unit, targets, on_new_host=on_new_host)

@@ -70,10 +70,10 @@ _RELEASE_S = 20
 _GIB = 1 << 30
 
 
-def run_query_or_abort_deploy(question: Callable[[], T]) -> T:
+def run_query_or_abort_deploy(query: Callable[[], T]) -> T:
     """Return the result of a read-only query; if it fails, stop the run before any change."""
     try:
-        return question()
+        return query()
     except OperatorError as error:
         raise OperationError(f"{error}\n    Nothing was changed.") from None
 

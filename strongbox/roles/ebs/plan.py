@@ -99,7 +99,7 @@ def plan_kms_key(
         steps = _plan_new_key(settings)
     elif reason := explain_unusable_kms_key(key):
         raise EbsRefusedError(reason)
-    elif key.ours:
+    elif key.is_managed:
         steps = _plan_own_key(settings, policy, key, has_alias=seen.by_alias is not None)
     else:
         _check_foreign_key_rotates(settings, key)
@@ -172,7 +172,7 @@ def explain_harmful_default(key: KmsKeyState, alias: str, default_key: str) -> s
     :param default_key: as AWS reports it: an ARN, a key ID or an alias.
     """
     names = (key.arn, key.arn.rpartition("/")[2], alias)
-    if not key.ours or not (default_key in names or default_key.endswith(f":{alias}")):
+    if not key.is_managed or not (default_key in names or default_key.endswith(f":{alias}")):
         return ""
     return (
         f"{key.arn} is this account's default key for EBS, but its policy admits only "

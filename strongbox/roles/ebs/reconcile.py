@@ -88,7 +88,7 @@ def _read_kms_key(aws: EbsAwsClient, host: EbsHost) -> KmsKeyPlan:
     default = aws.get_default_encryption() if settings.encryption_by_default else (False, "")
     observed = ObservedKmsKeys(by_alias, orphans, by_pin, *default)
     key, shared = observed.found, ""
-    if key and key.ours and (added := list_added_statements(key.policy)):
+    if key and key.is_managed and (added := list_added_statements(key.policy)):
         shared = _explain_shared_key(aws, host, key, alias)
         policy = {**policy, "Statement": [*policy["Statement"], *(added if shared else ())]}
     steps = plan_kms_key(settings, alias, policy, observed)
@@ -108,7 +108,7 @@ def _explain_shared_key(aws: EbsAwsClient, host: EbsHost, key: KmsKeyState, alia
 def list_kms_key_warnings(aws: EbsAwsClient, plan: KmsKeyPlan) -> list[str]:
     """Return a line for each way in which the cluster's key affects other users of the account."""
     key = plan.seen.found
-    if key is None or not key.ours:
+    if key is None or not key.is_managed:
         return []
     default = plan.seen.default_key or aws.get_default_key_if_allowed()
     kept = (

@@ -54,7 +54,7 @@ def check_swap(it: CheckInput) -> CheckResult:
     "The clock is synchronized with a declared time server",
     "PCI 10.6.2",
     "SC-45(1)",
-    off=lambda it: "" if it.settings.time_servers else "hardening_time_servers is not set",
+    disabled_by=lambda it: "" if it.settings.time_servers else "hardening_time_servers is not set",
 )
 def check_time_source(it: CheckInput) -> CheckResult:
     return CheckResult(

@@ -71,7 +71,7 @@ def find_memory_dump_risks(name: str, settings: HardeningSettings) -> list[str]:
     systemd-coredump.
     """
     observed = _get_kernel_state(name, settings)
-    probe = make_probe_query(probe_systemd_config, _CONFIGURATION, blank=dict[str, str]())
+    probe = make_probe_query(probe_systemd_config, _CONFIGURATION, on_new_host=dict[str, str]())
     config = require_fact(
         get_cached_or_query(probe, name), f"the core dump configuration of {name}"
     )
@@ -92,7 +92,7 @@ def _get_time_source(name: str) -> TimeSource:
 
     :raises InspectionError: if neither chronyd nor systemd-timesyncd runs.
     """
-    probe = make_probe_query(probe_time_source, blank=TimeSource("", []))
+    probe = make_probe_query(probe_time_source, on_new_host=TimeSource("", []))
     source = require_fact(get_cached_or_query(probe, name), f"the time source of {name}")
     if not source.keeper:
         raise InspectionError(

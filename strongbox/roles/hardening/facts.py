@@ -41,7 +41,7 @@ def make_kernel_probe(
         probe_kernel_state,
         keys,
         units,
-        blank=kernel_probe.KernelState(dict.fromkeys(keys, plan.UNKNOWN)),
+        on_new_host=kernel_probe.KernelState(dict.fromkeys(keys, plan.UNKNOWN)),
     )
 
 
@@ -59,7 +59,7 @@ def make_permissions_probe(node: HardenedHost) -> HostQuery[list[str]]:
         [SOFTWARE, *CHANGEABLE.split()],
         *map(build_foreign_files_search, node.other_directories()),
     ]
-    return make_probe_query(find_wrong_permission_files, searches, blank=[])
+    return make_probe_query(find_wrong_permission_files, searches, on_new_host=[])
 
 
 def build_foreign_files_search(directory: ManagedDirectory) -> list[str]:
@@ -74,7 +74,7 @@ def make_heap_dump_probe(node: HardenedHost, folder: str) -> HostQuery[HeapDumpS
     """Return the probe for whether the service's Java heap can be dumped to *folder* now."""
     no_process = HeapDumpState(0, -1, dump=False, free_kib=0, process_kib=0, exposed="")
     return make_probe_query(
-        probe_heap_dump_state, node.unit, node.root, folder, node.guard, blank=no_process
+        probe_heap_dump_state, node.unit, node.root, folder, node.guard, on_new_host=no_process
     )
 
 

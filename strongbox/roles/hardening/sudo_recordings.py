@@ -18,7 +18,10 @@ _LATEST_TIME = 2**35
 
 def make_recordings_probe() -> HostQuery[Recordings]:
     return make_probe_query(
-        probe_sudo_recordings, _LIMIT_S, blank=Recordings(is_complete=False), limit_s=3 * _LIMIT_S
+        probe_sudo_recordings,
+        _LIMIT_S,
+        on_new_host=Recordings(is_complete=False),
+        limit_s=3 * _LIMIT_S,
     )
 
 
@@ -53,9 +56,11 @@ def evaluate_recordings(found: Recordings, is_reviewed: bool) -> CheckResult:
         else "sudo's configuration; no folder of recordings exists"
     )
     if is_reviewed:
-        return CheckResult(findings, searched, off=[f"{_SETTING} is set: {gap}" for gap in gaps])
+        return CheckResult(
+            findings, searched, exemptions=[f"{_SETTING} is set: {gap}" for gap in gaps]
+        )
     fix = f"examine the rest yourself and set {_SETTING}, {_HELP}"
-    return CheckResult(findings, searched, unclear=[f"{gap}: {fix}" for gap in gaps])
+    return CheckResult(findings, searched, unknown=[f"{gap}: {fix}" for gap in gaps])
 
 
 def _format_day(seconds: int) -> str:

@@ -37,7 +37,7 @@ from strongbox.services.broker_confirmation import (
     select_broker_of_run,
 )
 from strongbox.services.jvm_option_validation import parse_heap_mib
-from strongbox.services.lifecycle import OfHost
+from strongbox.services.lifecycle import HostPredicate
 
 restart_all, has_any_data = KAFKA.restart_all, KAFKA.has_any_data
 reload_certificates, reload_on_current_host = (
@@ -59,7 +59,7 @@ def warn_of_cves_and_broker_config(node: BrokerHost) -> None:
 
     Call on every host. Warnings about CVEs are logged once per run.
     """
-    for line in node.faults:
+    for line in node.cluster_warnings:
         once_per_run(line, partial(host.log, line, logger.warning))
     settings = node.settings
     if settings.rack and settings.rack != settings.broker_rack:
@@ -104,7 +104,7 @@ def set_scram_passwords(
         require_confirmations([partial(confirm_scram_users, brokers)], deferred)
 
 
-def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) -> None:
+def roll_brokers(brokers: Brokers, stores_due: HostPredicate, stores_usable: HostPredicate) -> None:
     """Start stopped brokers, then restart outdated ones in a rolling restart. Call on every host.
 
     A running broker is outdated if the digests that its unit recorded at its start differ from the
@@ -240,7 +240,7 @@ def _check_config_would_start(observed: ObservedBroker, node: BrokerHost) -> Non
         )
 
 
-def is_cluster_serving(brokers: Brokers, stores_usable: OfHost) -> bool:
+def is_cluster_serving(brokers: Brokers, stores_usable: HostPredicate) -> bool:
     """Return whether the brokers respond and every partition can be read and written."""
     serving = [name for name, item in KAFKA.observe_all(brokers).items() if item.running]
     query_host = next(filter(stores_usable, serving), None)
@@ -254,9 +254,9 @@ def is_cluster_serving(brokers: Brokers, stores_usable: OfHost) -> bool:
 
 def start_stopped_brokers(
     brokers: Brokers,
-    stores_due: OfHost,
-    stores_usable: OfHost,
-    closed: OfHost,
+    stores_due: HostPredicate,
+    stores_usable: HostPredicate,
+    closed: HostPredicate,
     *,
     restart_follows: bool = False,
 ) -> None:
@@ -270,7 +270,7 @@ def start_stopped_brokers(
         brokers,
         restart_safety.select_brokers_to_start_last(observed, complete),
         closed,
-        askable=lambda name: stores_usable(name) and not stores_due(name),
+        is_queryable=lambda name: stores_usable(name) and not stores_due(name),
         restart_follows=restart_follows,
     )
 
@@ -285,7 +285,7 @@ def check_broker_restartable(brokers: Brokers, name: str) -> None:
 
 
 def _check_planned_restarts(
-    observed: Mapping[str, ObservedBroker], brokers: Brokers, stores_usable: OfHost
+    observed: Mapping[str, ObservedBroker], brokers: Brokers, stores_usable: HostPredicate
 ) -> None:
     """Raise OperationError if an outdated broker can never restart safely; warn of new racks.
 

@@ -29,13 +29,13 @@ def make_broker_probe(node: BrokerHost) -> HostQuery[ObservedBroker]:
         node.properties,
         node.log_dirs,
         (node.common.hostname, node.settings.internal_port, store.keystore, store.password),
-        blank=ObservedBroker(askable=False),
+        on_new_host=ObservedBroker(is_queryable=False),
     )
 
 
 def make_is_running_kafka_3_probe(node: BrokerHost) -> HostQuery[bool]:
     """Return the probe for whether the running broker process is Kafka 3."""
-    return make_probe_query(is_running_kafka_3, node.layout.service, blank=False)
+    return make_probe_query(is_running_kafka_3, node.layout.service, on_new_host=False)
 
 
 def make_join_date_probe(folder: str) -> HostQuery[str]:
@@ -43,7 +43,7 @@ def make_join_date_probe(folder: str) -> HostQuery[str]:
 
     :param folder: the broker's log directory.
     """
-    return make_probe_query(read_cluster_join_date, folder, blank="")
+    return make_probe_query(read_cluster_join_date, folder, on_new_host="")
 
 
 @dataclass(frozen=True)

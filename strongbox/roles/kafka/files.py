@@ -39,7 +39,7 @@ def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile
     """Return a broker's directories and files, in the order in which they must be written."""
     rendered = _make_template_renderer(host)
     issuers = {
-        listener.name: host.authorities(listener.issuers)
+        listener.name: host.read_ca_file(listener.issuers)
         for listener in host.settings.client_listeners
         if listener.issuers
     }
@@ -132,7 +132,7 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
         principals = "strongbox.TokenNames"
         file = item.provider.ca_file
         logins = {
-            MECHANISM: item.provider.broker_properties(host.authorities(file) if file else ())
+            MECHANISM: item.provider.broker_properties(host.read_ca_file(file) if file else ())
         }
     elif item.issuers:
         comment = "Applications: mutual TLS, with certificates from external CAs."

@@ -50,10 +50,10 @@ class BrokerHost(JavaServiceHost):
     :param quorum: the KRaft controllers that the broker uses.
     :param ensemble: the ZooKeeper ensemble; set together with ``quorum`` only during a migration.
     :param has_controllers: whether the inventory declares any controllers.
-    :param faults: warnings that concern the whole cluster, such as of open CVEs.
+    :param cluster_warnings: warnings that concern the whole cluster, such as of open CVEs.
     :param default_record_limit: the cluster's default for `record_limit`; by default, it suits this
         broker alone.
-    :param authorities: reads the certificates from a listener's file of external CAs.
+    :param read_ca_file: reads the certificates from a listener's file of external CAs.
     :param skipped: the brokers and controllers that this run skips, by ID.
     :param read_scram_salt: returns the cluster's part of the passwords' salts, if it has one.
     """
@@ -67,9 +67,9 @@ class BrokerHost(JavaServiceHost):
     quorum: QuorumAccess | None = None
     ensemble: ZookeeperAccess | None = None
     has_controllers: bool = False
-    faults: Sequence[str] = ()
+    cluster_warnings: Sequence[str] = ()
     default_record_limit: int | None = None
-    authorities: Callable[[str], Sequence[x509.Certificate]]
+    read_ca_file: Callable[[str], Sequence[x509.Certificate]]
     skipped: Mapping[int, str] = field(default_factory=dict)
     read_scram_salt: Callable[[], str] = field(default=str, compare=False, repr=False)
 

@@ -154,15 +154,15 @@ class OidcProvider(Settings):
         """The scopes that every token must have, in place of an audience."""
         return "" if self.audience else self.scope
 
-    def broker_properties(self, authorities: Sequence[x509.Certificate]) -> Mapping[str, str]:
+    def broker_properties(self, provider_cas: Sequence[x509.Certificate]) -> Mapping[str, str]:
         """Return the broker's OAUTHBEARER properties, without the listener and mechanism prefix.
 
-        :param authorities: the CA certificates from the provider's ``ca_file``.
+        :param provider_cas: the CA certificates from the provider's ``ca_file``.
         """
         # Kafka accepts spaces in place of PEM's line breaks.
         pem = " ".join(
             item.public_bytes(Encoding.PEM).decode().replace("\n", " ").strip()
-            for item in authorities
+            for item in provider_cas
         )
         truststore_options = (
             f' ssl.truststore.type="PEM" ssl.truststore.certificates="{pem}"' if pem else ""

@@ -57,7 +57,7 @@ def make_partition_state_call(host: BrokerHost) -> HostCall[ReportedCluster]:
 def make_members_probe(host: BrokerHost, limit_s: int = QUERY_S) -> HostQuery[BrokerMembers | None]:
     """Return the probe for the brokers that the cluster has."""
     access = build_broker_access(host)
-    return make_probe_query(read_broker_members, access, blank=None, limit_s=limit_s)
+    return make_probe_query(read_broker_members, access, on_new_host=None, limit_s=limit_s)
 
 
 def list_checked_listeners(host: BrokerHost) -> list[TlsListener]:

@@ -51,8 +51,8 @@ def _explain_if_off(it: CheckInput) -> str:
     "messages.encrypted",
     "Sampled recent messages in declared topics are encrypted, and name a declared writer and key",
     "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
-    off=_explain_if_off,
-    off_serves=("PCI 3.5.1.2",),  # TLS and encrypted volumes meet the others
+    disabled_by=_explain_if_off,
+    serves_when_disabled=("PCI 3.5.1.2",),  # TLS and encrypted volumes meet the others
 )  # fmt: skip
 def check_messages(it: CheckInput) -> CheckResult:
     records = sample_recent_records(it.name, it.settings, it.tmp, it.connection)
@@ -63,7 +63,7 @@ def check_messages(it: CheckInput) -> CheckResult:
     "messages.refused",
     "Every broker refuses a plaintext record for each encrypted topic",
     "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
-    off=_explain_if_off, off_serves=("PCI 3.5.1.2",),
+    disabled_by=_explain_if_off, serves_when_disabled=("PCI 3.5.1.2",),
 )  # fmt: skip
 def check_refusal(it: CheckInput) -> CheckResult:
     return evaluate_refusals(it.settings, it.connection.servers, _survey_topics(it).refusals)
@@ -73,7 +73,7 @@ def check_refusal(it: CheckInput) -> CheckResult:
     _STORED_ID,
     "The encrypted topics hold no plaintext from before the brokers refused it",
     "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
-    off=_explain_if_off, off_serves=("PCI 3.5.1.2",), keeps_baseline=False,
+    disabled_by=_explain_if_off, serves_when_disabled=("PCI 3.5.1.2",), keeps_baseline=False,
 )  # fmt: skip
 def check_stored_records(it: CheckInput) -> CheckResult:
     def search(rounds: list[tuple[list[OffsetRange], int]]) -> list[list[SearchResult]]:

@@ -60,10 +60,10 @@ def evaluate_message_encryption(
 
     :param others: the topics in ``access_topics``. The evidence names those without encryption.
     """
-    off = describe_allowed_plaintext(settings)
+    exemptions = describe_allowed_plaintext(settings)
     # A pattern may not match a topic yet, but a topic that is declared by name should exist.
     if not messages and all(name.endswith("*") for name in settings.topics):
-        off.append(
+        exemptions.append(
             f"messages_topics matches no topic with records ({abbreviate([*settings.topics])})"
         )
     encrypted = [
@@ -82,7 +82,7 @@ def evaluate_message_encryption(
     return CheckResult(
         find_wrongly_encrypted_records(settings, messages),
         PassEvidence(len(encrypted), evidence),
-        off=off,
+        exemptions=exemptions,
     )
 
 
@@ -97,7 +97,7 @@ def topics_allowing_plaintext(settings: MessagesSettings) -> dict[str, str]:
 
 
 def describe_allowed_plaintext(settings: MessagesSettings) -> list[str]:
-    """Return the line of `CheckResult.off` for each topic that may still get plaintext."""
+    """Return the line of `CheckResult.exemptions` for each topic that may still get plaintext."""
     return [
         f"messages_topics: {topic}: clear_until = {day!r}"
         for topic, day in topics_allowing_plaintext(settings).items()

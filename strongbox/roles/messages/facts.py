@@ -21,7 +21,7 @@ def make_sample_probe(
 ) -> HostQuery[list[RecordSample] | None]:
     """Return the query for `sample_records`. A host without Python has no result."""
     return make_probe_query(
-        sample_records, topics, most, folder, connection, blank=None, limit_s=SAMPLE_LIMIT_S
+        sample_records, topics, most, folder, connection, on_new_host=None, limit_s=SAMPLE_LIMIT_S
     )
 
 
@@ -29,11 +29,11 @@ def make_survey_probe(
     connection: ServerConnection, probed: list[str], pattern: str
 ) -> HostQuery[TopicSurvey | None]:
     """Return the query for `survey_topics`. A host without Python has no result."""
-    return make_probe_query(survey_topics, connection, probed, pattern, blank=None)
+    return make_probe_query(survey_topics, connection, probed, pattern, on_new_host=None)
 
 
 def make_search_probe(
     connection: ServerConnection, rounds: list[tuple[list[OffsetRange], int]]
 ) -> HostQuery[list[list[SearchResult]] | None]:
     """Return the query for `search_plaintext`. A host without Python has no result."""
-    return make_probe_query(search_plaintext, connection, rounds, blank=None)
+    return make_probe_query(search_plaintext, connection, rounds, on_new_host=None)

@@ -32,7 +32,7 @@ def evaluate_refusals(
 ) -> CheckResult:
     """Return the result of the check, given the answers of the brokers in *servers*."""
     probes = list_probe_topics(settings)
-    findings, unclear = [], []
+    findings, unknown = [], []
     for server, answer in zip(servers, answers, strict=True):
         names_by_error: dict[int, list[str]] = {}
         for topic, name in probes.items():
@@ -44,15 +44,15 @@ def evaluate_refusals(
                 f"{server} accepts plaintext in {abbreviate(accepting)}: run `strongbox run "
                 "site`, then `strongbox run access`"
             )
-        unclear += [
+        unknown += [
             f"{server} could not be tested for {abbreviate(names)}: {format_kafka_error(code)}"
             for code, names in names_by_error.items()
         ]
         if answer.problem and probes:
-            unclear.append(f"{server} could not be tested: {answer.problem}; check that it runs")
+            unknown.append(f"{server} could not be tested: {answer.problem}; check that it runs")
     evidence = (
         f"{count_with_noun(len(answers), 'broker')} refused a plaintext record for "
         f"{abbreviate([*probes.values()])}"
     )
     seen = PassEvidence(len(answers) * len(probes), evidence)
-    return CheckResult(findings, seen, unclear, describe_allowed_plaintext(settings))
+    return CheckResult(findings, seen, unknown, describe_allowed_plaintext(settings))

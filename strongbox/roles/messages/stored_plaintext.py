@@ -67,10 +67,12 @@ def evaluate_stored_records(
         progress[partition] = state
         if not allows_plaintext:
             searched.append(partition)
-    off = describe_allowed_plaintext(settings)
+    exemptions = describe_allowed_plaintext(settings)
     if survey.problem:
         problem = f"the partitions could not be listed: {survey.problem}; run strongbox status"
-        return CheckResult((), "", [problem], off, _drop_guards(baseline, settings, accepting))
+        return CheckResult(
+            (), "", [problem], exemptions, _drop_guards(baseline, settings, accepting)
+        )
     results = _search_partitions({it: progress[it] for it in searched}, search)
     unread = _record_progress(progress, results, is_tested=is_tested)
     open_results = {it: results[it] for it in results if progress[it].clean < it.end}
@@ -78,7 +80,7 @@ def evaluate_stored_records(
         _describe_plaintext(open_results),
         _describe_evidence(searched, unread),
         _describe_unread(open_results),
-        off,
+        exemptions,
         _format_baseline(settings, progress),
     )
 

@@ -95,7 +95,7 @@ def make_exporter_probe(node: MetricsHost) -> HostQuery[exporter_probe.ExporterS
     """Return the probe of whether node_exporter runs as declared and whether its port is free."""
     not_installed = exporter_probe.ExporterState(False, False, taken=False)
     return fact_cache.make_probe_query(
-        probe_exporter, UNIT, _UNIT_FILE, node.port, blank=not_installed
+        probe_exporter, UNIT, _UNIT_FILE, node.port, on_new_host=not_installed
     )
 
 

@@ -53,7 +53,7 @@ def move_partitions_and_drain(
     :param connections: by host, how it connects to the brokers.
     :param cancel: only cancel the reassignments in progress.
     """
-    to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}
+    to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.draining}
     relay_host = next(
         (name for name in connections if is_host_in_limit(name) and name not in to_remove), None
     )

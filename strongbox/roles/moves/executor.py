@@ -104,10 +104,10 @@ def execute_reassignment(
     desired = found.wanted
 
     def prepare_brokers() -> None:
-        admin_client.set_brokers_cordoned(relay, found.seen, desired.off)
+        admin_client.set_brokers_cordoned(relay, found.seen, desired.draining)
         if desired.old:  # a run in the opposite direction may have been killed
             admin_client.set_brokers_cordoned(
-                relay, found.seen, {*found.left.closed} - {*desired.off}, closed=False
+                relay, found.seen, {*found.left.closed} - {*desired.draining}, closed=False
             )
         admin_client.alter_topic_configs(relay.transport_to(found.seen.controller), found.settings)
         admin_client.set_replication_throttle(relay, found.seen, found.goal, desired.rate)
@@ -119,7 +119,7 @@ def execute_reassignment(
             relay, observed, admin_client.find_leftover_throttles(relay, observed)
         )
         # Uncordon drained brokers, so that they are ordinary ones if they ever rejoin.
-        admin_client.set_brokers_cordoned(relay, observed, desired.off, closed=False)
+        admin_client.set_brokers_cordoned(relay, observed, desired.draining, closed=False)
 
     while found.has_pending_moves:
         retry_broker_request(prepare_brokers)
@@ -134,16 +134,20 @@ def execute_reassignment(
 
 def _plan_moves_for_new_partitions(relay: BrokerRelay, desired: DesiredPlacement) -> MoveAssessment:
     """Plan moves for partitions that still have a replica on a broker being drained, or have
-    replicas only on brokers that hold extra copies, which do not count towards the replication
+    replicas only on brokers that hold extra replicas, which do not count towards the replication
     factor.
 
     Topics created during the run can land there if Kafka cannot cordon brokers.
     """
-    observed, off, beside = fetch_assignment(relay), {*desired.off}, {*desired.beside}
+    observed, draining, extra_replica_brokers = (
+        fetch_assignment(relay),
+        {*desired.draining},
+        {*desired.extra_replica_brokers},
+    )
     late = {
         name
         for name, item in observed.partitions.items()
-        if not off.isdisjoint(item.replicas) or {*item.replicas} <= beside
+        if not draining.isdisjoint(item.replicas) or {*item.replicas} <= extra_replica_brokers
     }
     goal = desired.compute_target_replicas(observed) if late else {}
     goal = {name: goal[name] for name in late & goal.keys()}
@@ -207,7 +211,7 @@ def _check_moves_can_finish(
         ask(metadata_request(sorted({name.topic for name in moving})))
     )
     receivers = {id_ for broker_ids in moving.values() for id_ in broker_ids}
-    if stopped := receivers - cluster_metadata.brokers.keys() - {*desired.off}:
+    if stopped := receivers - cluster_metadata.brokers.keys() - {*desired.draining}:
         if_lost = ". If the broker is lost, --data move_off=HOST decommissions it"
         raise ProtocolError(
             f"{desired.format_broker_names(stopped)} stopped while it was receiving partitions: "
@@ -267,7 +271,7 @@ def finish_broker_decommission(relay: BrokerRelay, wanted: DesiredPlacement) -> 
     with track_wait_status("the stopped brokers to leave the cluster"):
         for _ in poll(_STOP_DETECTION_S, _PAUSE_S, gevent.sleep):
             observed = retry_broker_request(partial(fetch_assignment, relay))
-            running = {*observed.addresses} & {*wanted.off}
+            running = {*observed.addresses} & {*wanted.draining}
             if not running:
                 break
         else:
@@ -281,10 +285,10 @@ def finish_broker_decommission(relay: BrokerRelay, wanted: DesiredPlacement) -> 
         yield from execute_reassignment(relay, late_moves)
     if wanted.registers:
         to_controller = relay.transport_to(observed.controller)
-        for id_ in wanted.off:
+        for id_ in wanted.draining:
             retry_broker_request(partial(admin_client.unregister_broker, to_controller, id_))
     hint = "" if wanted.old else ": remove it from the inventory"
-    yield f"{wanted.format_broker_names(wanted.off)} has left the cluster{hint}"
+    yield f"{wanted.format_broker_names(wanted.draining)} has left the cluster{hint}"
 
 
 def cancel_moves_and_clear_throttles(relay: BrokerRelay) -> Iterator[str]:

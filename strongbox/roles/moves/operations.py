@@ -95,7 +95,7 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     if refused := reassignment_assessment.find_reassignment_problems(assessment):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
     if not (assessment.has_pending_moves or assessment.left.brokers or assessment.left.topics):
-        if should_print_changes() and not wanted.off:
+        if should_print_changes() and not wanted.draining:
             logger.info(f"{host.print_prefix}{_BALANCED}")
         host.noop("no partition needs to be reassigned")
         return
@@ -141,12 +141,12 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
     """Remove the drained and stopped brokers from the cluster."""
     if wanted.registers:
         with suppress(ProtocolError):  # Kafka 3.9 cannot list registered brokers
-            if admin_client.fetch_registered_brokers(ask).isdisjoint(wanted.off):
+            if admin_client.fetch_registered_brokers(ask).isdisjoint(wanted.draining):
                 host.noop("the brokers are already unregistered")
                 return
     report_change(
         Change(
-            f"remove {wanted.format_broker_names(wanted.off)} from the cluster",
+            f"remove {wanted.format_broker_names(wanted.draining)} from the cluster",
             is_destructive=True,
             is_cluster_wide=True,
             approved_by=("adopt_replace" if wanted.old else "move_off",),
@@ -157,5 +157,5 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
     )
     if state.is_executing and not wanted.old:
         add_next_step("save the audit log and erase the disks: strongbox help scaling")
-        add_next_step(f"remove {wanted.format_broker_names(wanted.off)} from the inventory")
+        add_next_step(f"remove {wanted.format_broker_names(wanted.draining)} from the inventory")
         add_next_step("then revoke its certificates: strongbox run site")

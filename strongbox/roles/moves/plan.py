@@ -66,23 +66,24 @@ class BrokerCapacity:
 def plan_replica_placement(
     partitions: Mapping[TopicPartition, ReplicaSet],
     brokers: Mapping[int, BrokerCapacity],
-    copies: Mapping[TopicPartition, int] | None = None,
-    even: bool = True,
+    replication_factors: Mapping[TopicPartition, int] | None = None,
+    balance: bool = True,
     stay: Collection[str] = (),
 ) -> dict[TopicPartition, tuple[int, ...]]:
     """Return the new replica list of each partition whose replicas, or their order, must change.
 
     :param brokers: the brokers that may hold replicas; replicas on any other are moved.
-    :param copies: the target replication factor by partition; the default is the current one.
-    :param even: whether to balance bytes, replicas and leaders across the brokers.
+    :param replication_factors: the target replication factor by partition; the default is the
+        current one.
+    :param balance: whether to balance bytes, replicas and leaders across the brokers.
     :param stay: topics whose leaders change only if their replicas move.
     """
-    planner = _PlacementPlanner(partitions, brokers, stay, copies)
+    planner = _PlacementPlanner(partitions, brokers, stay, replication_factors)
     for name in sorted(partitions, key=lambda name: (-partitions[name].size, name)):
         planner.fix_replica_count_and_racks(
-            name, (copies or {}).get(name, len(partitions[name].replicas))
+            name, (replication_factors or {}).get(name, len(partitions[name].replicas))
         )
-    for _ in range(_PASSES if even else 0):
+    for _ in range(_PASSES if balance else 0):
         # One kind of move can make another possible, so repeat until nothing moves.
         if not any(
             [
@@ -164,7 +165,7 @@ class _PlacementPlanner:
         partitions: Mapping[TopicPartition, ReplicaSet],
         brokers: Mapping[int, BrokerCapacity],
         stay: Collection[str] = (),
-        copies: Mapping[TopicPartition, int] | None = None,
+        replication_factors: Mapping[TopicPartition, int] | None = None,
     ) -> None:
         self.brokers, self.stay = brokers, stay
         self.size = {name: item.size for name, item in partitions.items()}
@@ -179,11 +180,11 @@ class _PlacementPlanner:
                 self._adjust_broker_load(broker, name, 1)
         self.racks = {item.rack for item in brokers.values()}
         replica_counts = {
-            name: (copies or {}).get(name, len(assigned))
+            name: (replication_factors or {}).get(name, len(assigned))
             for name, assigned in self.replicas.items()
         }
         self.whole = sum(self.size[name] * count for name, count in replica_counts.items()) or 1
-        self.copies = sum(replica_counts.values()) or 1
+        self.replica_count = sum(replica_counts.values()) or 1
         capacity = sum(item.capacity for item in brokers.values())
         self.share = {id_: item.capacity / capacity for id_, item in brokers.items()}
 
@@ -193,12 +194,12 @@ class _PlacementPlanner:
             self.count[broker] += more
             self.by_topic[broker][name.topic] += more
 
-    def fix_replica_count_and_racks(self, name: TopicPartition, copies: int) -> None:
-        """Give a partition *copies* replicas, all on eligible brokers and in as many racks as
+    def fix_replica_count_and_racks(self, name: TopicPartition, count: int) -> None:
+        """Give a partition *count* replicas, all on eligible brokers and in as many racks as
         possible.
         """
         replicas = self.replicas[name]
-        while len(replicas) > copies and len(replicas) > 1:
+        while len(replicas) > count and len(replicas) > 1:
             self._replace_replica(
                 name,
                 max(
@@ -211,7 +212,7 @@ class _PlacementPlanner:
                 self._replace_replica(
                     name, broker, self._choose_broker_for_replica(name, without=broker)
                 )
-        while len(replicas) < copies and (new := self._choose_broker_for_replica(name)) is not None:
+        while len(replicas) < count and (new := self._choose_broker_for_replica(name)) is not None:
             self._replace_replica(name, None, new)
         for broker in reversed([*replicas]):
             racks = Counter(self._get_rack(item) for item in replicas)
@@ -239,7 +240,7 @@ class _PlacementPlanner:
 
     def _relative_load(self, broker: int) -> float:
         """Return a broker's load, in bytes and replicas, relative to its fair share."""
-        load = self.bytes[broker] / self.whole + self.count[broker] / self.copies
+        load = self.bytes[broker] / self.whole + self.count[broker] / self.replica_count
         return load / self.share[broker]
 
     def _choose_broker_for_replica(

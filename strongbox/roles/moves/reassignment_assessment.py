@@ -43,35 +43,37 @@ class DesiredPlacement:
     """The constraints and limits that a partition reassignment must meet.
 
     :param names: the hosts of all declared brokers, by ID.
-    :param off: the brokers to drain.
-    :param copies: the declared replication factors, by topic.
+    :param draining: the brokers to drain.
+    :param replication_factors: the declared replication factors, by topic.
     :param rate: the bytes per second that a broker may send, and receive.
     :param complete: the topics whose whole configuration is declared.
     :param registers: whether brokers register with KRaft controllers, and must be unregistered when
         they leave.
-    :param beside: brokers that hold only extra replicas, which do not count towards the replication
-        factor and never lead. They keep these replicas unless they are also drained.
-    :param least: the lowest replication factor for an undeclared topic, not counting extra
+    :param extra_replica_brokers: brokers that hold only extra replicas, which do not count towards
+        the replication factor and never lead. They keep these replicas unless they are also
+        drained.
+    :param min_replicas: the lowest replication factor for an undeclared topic, not counting extra
         replicas.
-    :param most: the highest replication factor for a partition that has only extra replicas.
-    :param even: whether to balance the load across brokers.
+    :param max_replicas: the highest replication factor for a partition that has only extra
+        replicas.
+    :param balance: whether to balance the load across brokers.
     :param old: the original brokers of an existing cluster that strongbox is taking over. While
         there are any, drained brokers stay in the cluster.
-    :param off_hostnames: the names in the certificates of the brokers to drain.
+    :param draining_hostnames: the names in the certificates of the brokers to drain.
     """
 
     names: Mapping[int, str]
-    off: Collection[int] = ()
-    copies: Mapping[str, int] = field(default_factory=dict)
+    draining: Collection[int] = ()
+    replication_factors: Mapping[str, int] = field(default_factory=dict)
     rate: int = 50 * MIB
     complete: Collection[str] = ()
     registers: bool = True
-    beside: Collection[int] = ()
-    least: int = 1
-    most: int = 1000
-    even: bool = True
+    extra_replica_brokers: Collection[int] = ()
+    min_replicas: int = 1
+    max_replicas: int = 1000
+    balance: bool = True
     old: Collection[int] = ()
-    off_hostnames: Collection[str] = ()
+    draining_hostnames: Collection[str] = ()
 
     def format_broker_names(self, ids: Iterable[int]) -> str:
         return ", ".join(self.names.get(id_, f"broker {id_}") for id_ in sorted(ids))
@@ -80,26 +82,30 @@ class DesiredPlacement:
         """Return each partition's target replication factor: the declared one, or else the current
         one, raised to the minimum.
 
-        Extra replicas, which the brokers in `beside` hold on top of the replication factor, are not
-        counted.
+        Extra replicas, which the brokers in `extra_replica_brokers` hold on top of the replication
+        factor, are not counted.
         """
         factors = {}
         for name, partition in seen.partitions.items():
             current = len(self._without_extra_replicas(partition.replicas)) or min(
-                len(partition.replicas), self.most
+                len(partition.replicas), self.max_replicas
             )
-            factors[name] = self.copies.get(name.topic, max(self.least, current))
+            factors[name] = self.replication_factors.get(
+                name.topic, max(self.min_replicas, current)
+            )
         return factors
 
     def _without_extra_replicas(self, replicas: Sequence[int]) -> tuple[int, ...]:
         """Return the replicas that count towards a partition's replication factor.
 
-        That is all of them, unless some brokers (`beside`) are set to hold only additional copies.
-        Replicas on those and on undeclared brokers are then left out.
+        That is all of them, unless some brokers (`extra_replica_brokers`) are set to hold only
+        additional replicas. Replicas on those and on undeclared brokers are then left out.
         """
-        if not self.beside:
+        if not self.extra_replica_brokers:
             return (*replicas,)
-        return tuple(id_ for id_ in replicas if id_ in self.names and id_ not in self.beside)
+        return tuple(
+            id_ for id_ in replicas if id_ in self.names and id_ not in self.extra_replica_brokers
+        )
 
     def compute_target_replicas(
         self, seen: ObservedAssignment, stay: Collection[str] = ()
@@ -108,7 +114,7 @@ class DesiredPlacement:
 
         :param stay: topics whose leaders must not change for the sake of balance.
         """
-        excluded = {*self.off, *self.beside}
+        excluded = {*self.draining, *self.extra_replica_brokers}
         eligible = {
             id_: item for id_, item in seen.broker_capacities.items() if id_ not in excluded
         }
@@ -120,9 +126,9 @@ class DesiredPlacement:
         }
         planned = {name: item.replicas for name, item in regular.items()}
         planned |= plan_replica_placement(
-            regular, eligible, self.target_replication_factors(seen), self.even, stay
+            regular, eligible, self.target_replication_factors(seen), self.balance, stay
         )
-        keep = {*self.beside} - {*self.off}
+        keep = {*self.extra_replica_brokers} - {*self.draining}
         goal = {
             name: (*new, *(id_ for id_ in seen.partitions[name].replicas if id_ in keep))
             for name, new in planned.items()
@@ -130,7 +136,8 @@ class DesiredPlacement:
         return {
             name: new
             for name, new in goal.items()
-            if new != (*seen.partitions[name].replicas,) or seen.leaders.get(name) in self.beside
+            if new != (*seen.partitions[name].replicas,)
+            or seen.leaders.get(name) in self.extra_replica_brokers
         }
 
 
@@ -292,7 +299,7 @@ def find_reassignment_problems(found: MoveAssessment) -> list[str]:
 
 def _describe_stopped_brokers(desired: DesiredPlacement, observed: ObservedAssignment) -> str:
     """Return the problem if a declared broker is down and is not being drained; else ""."""
-    stopped = desired.names.keys() - observed.addresses.keys() - {*desired.off}
+    stopped = desired.names.keys() - observed.addresses.keys() - {*desired.draining}
     if not stopped:
         return ""
     start = "start it (`strongbox run unlock`)"
@@ -312,7 +319,9 @@ def _describe_stopped_brokers(desired: DesiredPlacement, observed: ObservedAssig
 
 def _describe_too_few_brokers(desired: DesiredPlacement, observed: ObservedAssignment) -> str:
     """Return the problem if a topic would have more replicas than brokers; else ""."""
-    remaining = len(observed.addresses.keys() - {*desired.off} - {*desired.beside})
+    remaining = len(
+        observed.addresses.keys() - {*desired.draining} - {*desired.extra_replica_brokers}
+    )
     factors = desired.target_replication_factors(observed)
     topics = sorted({name.topic for name, factor in factors.items() if factor > remaining})
     if not topics:
@@ -348,7 +357,7 @@ def _describe_undeclared_brokers(desired: DesiredPlacement, observed: ObservedAs
 def _describe_cordoned_brokers(assessment: MoveAssessment) -> str:
     """Return the problem if an earlier run cordoned a broker that this one keeps; else ""."""
     desired = assessment.wanted
-    cordoned = {*assessment.left.closed} - {*desired.off}
+    cordoned = {*assessment.left.closed} - {*desired.draining}
     if not cordoned or desired.old:
         return ""
     return (
@@ -448,19 +457,19 @@ def _describe_unpreservable_settings(assessment: MoveAssessment) -> list[str]:
 
 def format_reassignment_plan(found: MoveAssessment) -> list[str]:
     """Return the lines that summarise the planned reassignment for the operator."""
-    lines, copies = [], found.added_replicas
+    lines, added_replicas = [], found.added_replicas
     if found.seen.moving:
         lines.append(f"already being reassigned: {format_partition_count(len(found.seen.moving))}")
-    if copies:
+    if added_replicas:
         size, duration = (
             _format_size(sum(found.incoming_bytes_by_broker.values())),
             format_rough_duration(found.min_copy_duration_s),
         )
         lines.append(
-            f"to other brokers: {format_partition_count(len(copies))}, {size} to copy in about "
-            f"{duration} (move_throughput_mib {found.wanted.rate // MIB})"
+            f"to other brokers: {format_partition_count(len(added_replicas))}, {size} to copy "
+            f"in about {duration} (move_throughput_mib {found.wanted.rate // MIB})"
         )
-    if others := found.goal.keys() - copies.keys():
+    if others := found.goal.keys() - added_replicas.keys():
         lines.append(
             f"to another leader, or with fewer replicas: {format_partition_count(len(others))}"
         )
@@ -478,15 +487,15 @@ def format_reassignment_plan(found: MoveAssessment) -> list[str]:
 
 def list_lower_replication_factors(found: MoveAssessment) -> list[str]:
     """Return a line for each topic whose declared replication factor is lower than its current."""
-    current_factors = replace(found.wanted, copies={}, least=1).target_replication_factors(
-        found.seen
-    )
+    current_factors = replace(
+        found.wanted, replication_factors={}, min_replicas=1
+    ).target_replication_factors(found.seen)
     highest: dict[str, int] = {}
     for name in found.goal:
         highest[name.topic] = max(highest.get(name.topic, 0), current_factors[name])
     return [
         f"topic {topic} gets fewer replicas: {declared} (so far: {highest[topic]})"
-        for topic, declared in sorted(found.wanted.copies.items())
+        for topic, declared in sorted(found.wanted.replication_factors.items())
         if declared < highest.get(topic, 0)
     ]
 

@@ -18,7 +18,7 @@ UPDATES_ID = "host.updates"
     "patch_within_days",
     "PCI 6.3.3",
     "SI-2",
-    off=lambda it: "" if it.days else "patch_within_days is not set",
+    disabled_by=lambda it: "" if it.days else "patch_within_days is not set",
 )
 def check_updates(it: OverdueUpdatesCheck) -> CheckResult:
     baseline = it.format_baseline()

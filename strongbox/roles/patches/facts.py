@@ -18,6 +18,6 @@ def make_updates_probe(
         manager,
         java,
         *other_units,
-        blank=None,
+        on_new_host=None,
         limit_s=UPDATES_LIMIT_S,
     )

@@ -28,7 +28,7 @@ class CheckInput:
 @define_check(
     "logs.kept", "Log rotation has removed no line that is younger than redaction_log_days",
     "PCI 10.5.1", "AU-11",
-    off=lambda target: "" if target.settings.log_days else "redaction_log_days is not set",
+    disabled_by=lambda target: "" if target.settings.log_days else "redaction_log_days is not set",
 )  # fmt: skip
 def check_log_retention(it: CheckInput) -> CheckResult:
     baseline = it.find_previous_evidence(check_log_retention.check.id)

@@ -25,7 +25,7 @@ _MAX_FILES, _MAX_FILE_MIB = 1000, 10_000
 
 
 def _get_log_ages_and_rotations(name: str, folder: str) -> dict[str, LogHistory]:
-    probe = make_probe_query(probe_log_retention, folder, blank=dict[str, LogHistory]())
+    probe = make_probe_query(probe_log_retention, folder, on_new_host=dict[str, LogHistory]())
     return require_fact(get_cached_or_query(probe, name), f"the age of the logs on {name}")
 
 

@@ -44,7 +44,9 @@ def refuse_hidden_changes(redactor: Redactor, libs: str) -> None:
     """Raise OperationError if a replaced class would hide a change in the host's jars."""
     if not redactor.originals:
         return
-    probe = make_probe_query(probe_class_digests, libs, redactor.originals, blank=dict[str, str]())
+    probe = make_probe_query(
+        probe_class_digests, libs, redactor.originals, on_new_host=dict[str, str]()
+    )
     digests = require_fact(get_cached_or_query(probe), f"the classes in {libs}")
     if problem := redactor.describe_hidden_changes(digests):
         raise host_error(problem)

@@ -20,7 +20,7 @@ ObservedStoresByPath = Mapping[str, ObservedStore]
 def authenticate_host_cas(
     certificates: HostCertificates,
     observed: ObservedStoresByPath,
-    authorities: ClusterCas,
+    cas: ClusterCas,
     now: datetime.datetime,
 ) -> TrustAnchor:
     """Check the directory against its trust anchor and a host's stores, and return the anchor.
@@ -28,7 +28,7 @@ def authenticate_host_cas(
     :raises TrustError: if the CA directory is inconsistent, has no anchor, or is older than the one
         that the host knows.
     """
-    directory = CaDirectory(authorities, CaKeyring.from_settings(certificates.settings), now)
+    directory = CaDirectory(cas, CaKeyring.from_settings(certificates.settings), now)
     try:
         anchor = directory.authenticate()
     except UnconvertedDirectoryError:
@@ -37,14 +37,14 @@ def authenticate_host_cas(
             raise directory.make_missing_anchor_error() from None
         raise
     reject_outdated_conversion(anchor.path, certificates.name, observed)
-    for name in dict.fromkeys(store.spec.authority for store in certificates.stores.values()):
+    for name in dict.fromkeys(store.spec.ca_name for store in certificates.stores.values()):
         on_host = [
             certificate
             for base, store in certificates.stores.items()
-            if store.spec.authority is name
+            if store.spec.ca_name is name
             for certificate in observed[base].trusted
         ]
-        trusted = [ca for ca in authorities.generations[name] if ca.certificate in on_host]
+        trusted = [ca for ca in cas.generations[name] if ca.certificate in on_host]
         _reject_dropped_cas(directory, name, trusted)
     return anchor
 

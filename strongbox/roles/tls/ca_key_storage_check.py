@@ -61,8 +61,8 @@ def check_ca_keys_not_exportable(
         except OperatorError as error:
             if not any(str(error) in line for line in unknown):
                 unknown.append(str(error))
-    off = [] if settings.ca_key_service else [_OFF]
-    return CheckResult(findings, PassEvidence(len(passed), "; ".join(passed)), unknown, off)
+    exemptions = [] if settings.ca_key_service else [_OFF]
+    return CheckResult(findings, PassEvidence(len(passed), "; ".join(passed)), unknown, exemptions)
 
 
 def _find_passphrase_dependencies(

@@ -98,7 +98,7 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 
     It is no finding: it grants no access to the cluster, and the company decides what it signs.
     """
-    names = {store.spec.authority for store in host.stores.values()}
+    names = {store.spec.ca_name for store in host.stores.values()}
     warnings = [
         f"CA {ca.id}: {text}"
         for ca in load_cluster_cas(host.settings.ca_dir, host.cluster).all_generations()
@@ -113,7 +113,7 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 def _find_chain_problems(host: HostCertificates) -> list[str]:
     cas = load_cluster_cas(host.settings.ca_dir, host.cluster)
     names = {
-        store.spec.authority for base, store in host.stores.items() if host.presents_ca_chain(base)
+        store.spec.ca_name for base, store in host.stores.items() if host.presents_ca_chain(base)
     }
     return [
         f"CA {entry.name}: {entry.problem}: {entry.remedy}"

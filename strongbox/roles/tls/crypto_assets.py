@@ -100,7 +100,7 @@ def _key_algorithm_and_bits(certificate: x509.Certificate) -> tuple[str, int]:
 def list_keystore_inventory_entries(
     certificates: HostCertificates,
     seen: ObservedHostStores,
-    authorities: ClusterCas,
+    cas: ClusterCas,
     protection: str,
 ) -> Iterator[CertificateAsset]:
     """Yield inventory entries for each keystore's certificate and the external CAs in its chain and
@@ -109,10 +109,10 @@ def list_keystore_inventory_entries(
     :param protection: describes how the keystore files are protected.
     :raises InspectionError: after the last entry, if a keystore could not be read.
     """
-    own_cas, unreadable = authorities.all_certificates(), []
+    own_cas, unreadable = cas.all_certificates(), []
     chained = {
         link
-        for ca in authorities.all_generations()
+        for ca in cas.all_generations()
         if ca.stage is not RotationStage.RETIRED
         for link in ca.chain
     }
@@ -129,7 +129,7 @@ def list_keystore_inventory_entries(
                 observed.leaf_certificate, f"certificate {name}", purpose, path, protection
             ),
             kind=KeyKind.CERTIFICATE,
-            rotation=f"{RENEW} --rotate leaf --rotate-ca {store.spec.authority}",
+            rotation=f"{RENEW} --rotate leaf --rotate-ca {store.spec.ca_name}",
         )
         for ca in (*observed.chain[1:], *observed.trusted):
             if ca not in own_cas and (ca in observed.trusted or ca not in chained):
@@ -142,11 +142,11 @@ def list_keystore_inventory_entries(
 
 
 def list_ca_inventory_entries(
-    authorities: ClusterCas, services: Sequence[KeyServiceSettings] = ()
+    cas: ClusterCas, services: Sequence[KeyServiceSettings] = ()
 ) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for each CA generation that is not retired, and its chain."""
     listed = set()
-    for ca in authorities.all_generations():
+    for ca in cas.all_generations():
         if ca.stage is not RotationStage.RETIRED:
             asset = make_cert_inventory_entry(
                 ca.certificate,
@@ -156,9 +156,7 @@ def list_ca_inventory_entries(
                 describe_ca_key_protection(ca, services),
             )
             rotation = f"{RENEW} --rotate ca --rotate-ca {ca.name}"
-            if authorities.is_rotating(
-                ca.name
-            ):  # with rotate=ca, a repeated run would start another
+            if cas.is_rotating(ca.name):  # with rotate=ca, a repeated run would start another
                 rotation = f"run `{RENEW}`, which finishes its rotation or lists what it waits for"
             yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
             for item in (link for link in ca.chain if link not in listed):
@@ -175,7 +173,7 @@ def list_ca_inventory_entries(
 
 
 def list_client_cert_inventory_entries(
-    authorities: ClusterCas, records: TrustedRecords | None = None
+    cas: ClusterCas, records: TrustedRecords | None = None
 ) -> Iterator[CertificateAsset]:
     """Yield an inventory entry for the newest certificate of each client bundle.
 
@@ -183,7 +181,7 @@ def list_client_cert_inventory_entries(
     """
     keys = ClientKeys(records.folder, records.anchor) if records else None
     first_certified = keys.list_first_certifications() if keys else {}
-    for client in issued_client_certs.load_issued_cert_records(authorities.folder):
+    for client in issued_client_certs.load_issued_cert_records(cas.folder):
         if client.has_certificate:
             name = f"client certificate {client.principal} {client.listener}".strip()
             asset = make_cert_inventory_entry(
@@ -193,9 +191,9 @@ def list_client_cert_inventory_entries(
             if first := first_certified.get(spki_sha256(client.certificate)):
                 asset = replace(asset, created=min(first, asset.created or first))
             unlisted = records.find_problem(client) if records else ""
-            if problem := find_record_problem(client, authorities) or unlisted:
+            if problem := find_record_problem(client, cas) or unlisted:
                 error = (
-                    f"its record in {authorities.folder / issued_client_certs.FOLDER} {problem}: "
+                    f"its record in {cas.folder / issued_client_certs.FOLDER} {problem}: "
                     f"restore that file, or run `{client.command}`"
                 )
                 asset = replace(asset, created=None, date_error=error, is_observed=False)

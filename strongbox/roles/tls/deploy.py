@@ -66,7 +66,7 @@ def deploy_key_and_trust_stores(
 
     # 3. Open the keys of the CAs that must issue.
     issuers = {
-        decision.desired.spec.authority
+        decision.desired.spec.ca_name
         for decision in plan.decisions.values()
         if decision.issue and not decision.desired.external
     }
@@ -87,30 +87,28 @@ def require_ca_dir_matches_host(
     :raises CertificateError: if the directory belongs to another cluster, is a copy from before a
         CA rotation, or fails authentication.
     """
-    authorities = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
+    cas = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     for base, mismatch in find_ca_directory_mismatches(
-        certificates, observed, authorities, get_renewal_reference_time()
+        certificates, observed, cas, get_renewal_reference_time()
     ).items():
         if mismatch:
             raise CertificateError(
                 f"{certificates.name}: {base} {mismatch}: put the newest copy of this cluster's "
-                f"CA directory into {authorities.folder}, normally with `git pull`. If it is lost, "
+                f"CA directory into {cas.folder}, normally with `git pull`. If it is lost, "
                 "or this host is moving here from another cluster, see `strongbox help "
                 "certificate-rotation`. Nothing was changed on any host"
             )
-    _authenticate_for_host(certificates, observed, authorities)
+    _authenticate_for_host(certificates, observed, cas)
 
 
 def _authenticate_for_host(
     certificates: HostCertificates,
     observed: ca_directory_authentication.ObservedStoresByPath,
-    authorities: ClusterCas,
+    cas: ClusterCas,
 ) -> TrustAnchor:
     now = get_renewal_reference_time()
     try:
-        anchor = ca_directory_authentication.authenticate_host_cas(
-            certificates, observed, authorities, now
-        )
+        anchor = ca_directory_authentication.authenticate_host_cas(certificates, observed, cas, now)
         trusted_issuers.require_listed_issuers(certificates, observed, now)
     except OperatorError as error:
         message = f"{certificates.name}: {error}. Nothing was changed on any host"
@@ -149,11 +147,11 @@ def preload_ca_private_keys(
         return
     settings, cluster = certificates.settings, certificates.cluster
     try:
-        authorities = cluster_cas.load_cluster_cas(settings.ca_dir, cluster)
+        cas = cluster_cas.load_cluster_cas(settings.ca_dir, cluster)
         for name in names:
             for ca in (
-                authorities.get_host_cert_issuer(name, get_renewal_reference_time()),
-                authorities.get_pending_successor(name),
+                cas.get_host_cert_issuer(name, get_renewal_reference_time()),
+                cas.get_pending_successor(name),
             ):
                 if ca and ca.id not in lost:
                     get_shared_ca_keyring(settings).get_private_key(ca)

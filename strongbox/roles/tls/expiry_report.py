@@ -177,24 +177,24 @@ def find_unresponsive_ports(
 
 
 def report_ca_certificates(
-    authorities: ClusterCas, settings: TlsSettings, now: datetime.datetime
+    cas: ClusterCas, settings: TlsSettings, now: datetime.datetime
 ) -> Iterator[CertificateStatus]:
     """Yield a report entry for each generation of the cluster's CAs that is not retired, and for
     their chains to a company's root.
     """
-    for authority in authorities.all_generations():
-        if authority.stage is RotationStage.RETIRED:
+    for ca in cas.all_generations():
+        if ca.stage is RotationStage.RETIRED:
             continue
-        name, certificate = authority.name, authority.certificate
+        name, certificate = ca.name, ca.certificate
         due = _ca_rotation_due_time(certificate, settings)
         problem = _describe_validity_problem(certificate, due, now)
-        if authority in authorities.list_superseded_generations(name):
+        if ca in cas.list_superseded_generations(name):
             remedy = RENEW
         elif problem == _HAS_EXPIRED:
             remedy = RECOVER
         else:
             remedy = f"{RENEW} --rotate ca --rotate-ca {name}"
-        label = f"{name} g{authority.generation}"
+        label = f"{name} g{ca.generation}"
         yield CertificateStatus(
             CertificateLocation.AUTHORITY,
             "",
@@ -204,8 +204,8 @@ def report_ca_certificates(
             problem,
             remedy if problem else "",
         )
-    for name in authorities.generations:
-        yield from report_ca_chains(authorities, name, settings, now)
+    for name in cas.generations:
+        yield from report_ca_chains(cas, name, settings, now)
 
 
 def report_ca_chains(
@@ -285,7 +285,7 @@ def _ca_rotation_due_time(
 
 def report_client_certificates(
     issued: Sequence[ClientIdentity],
-    authorities: ClusterCas,
+    cas: ClusterCas,
     fraction: float,
     now: datetime.datetime,
 ) -> Iterator[CertificateStatus]:
@@ -296,7 +296,7 @@ def report_client_certificates(
         # A client without a certificate has the CA's in its record, which no renewal extends.
         due = renewal_due_time(certificate, fraction) if identity.has_certificate else None
         problem = _describe_validity_problem(certificate, due, now) if due else ""
-        issuing = authorities.get_newest_at_rotation_stage(
+        issuing = cas.get_newest_at_rotation_stage(
             identity.ca_name, RotationStage.OFFERED, RotationStage.ISSUING
         )
         if not problem and not is_issued_by(certificate, issuing.certificate):

@@ -115,7 +115,9 @@ def make_keystores_probe(certificates: HostCertificates) -> HostQuery[HostStores
         base: asdict(_make_keystore_probe_input(certificates, base)) for base in certificates.stores
     }
     return make_probe_query(
-        probe_stores, queries, blank=HostStoresReport(dict.fromkeys(queries, StoreReport()), {}, [])
+        probe_stores,
+        queries,
+        on_new_host=HostStoresReport(dict.fromkeys(queries, StoreReport()), {}, []),
     )
 
 

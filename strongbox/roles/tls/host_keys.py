@@ -52,7 +52,7 @@ def certify_new_host_keys(
     chains = {}
     for base, public_key in public_keys.items():
         desired = due[base].desired
-        issuer = cas.get_host_cert_issuer(desired.spec.authority, now)
+        issuer = cas.get_host_cert_issuer(desired.spec.ca_name, now)
         leaf = keyring.issue_certificate_for_key(
             desired.spec, public_key, issuer, desired.lifetime, now
         )

@@ -176,8 +176,8 @@ def build_desired_stores(
         not due.
     """
     settings = certificates.settings
-    authorities = cluster_cas.load_cluster_cas(settings.ca_dir, certificates.cluster)
-    folder, external_ca = authorities.folder, None
+    cas = cluster_cas.load_cluster_cas(settings.ca_dir, certificates.cluster)
+    folder, external_ca = cas.folder, None
     if settings.client_issuer == "external":
         issued = issued_client_certs.load_issued_cert_records(folder)
         has_signer = settings.external_signer is not None
@@ -187,10 +187,10 @@ def build_desired_stores(
     # Externally signed certificates must still be recognised after a switch back to the cluster's
     # own CA.
     issuers = (
-        *authorities.all_certificates(),
+        *cas.all_certificates(),
         *(() if external_ca else pki_external_ca.read_external_roots(folder, now)),
     )
-    chains = {ca.certificate: ca.chain for ca in authorities.all_generations() if ca.chain}
+    chains = {ca.certificate: ca.chain for ca in cas.all_generations() if ca.chain}
     desired = {}
     for base, store in certificates.stores.items():
         spec, exchange = replace(store.spec, key_type=settings.key_type), None
@@ -203,41 +203,35 @@ def build_desired_stores(
                 exchange = replace(exchange, is_csr_changed=True)
         desired[base] = DesiredStore(
             spec=spec,
-            issuer=authorities.get_host_cert_issuer(store.spec.authority, now).certificate,
+            issuer=cas.get_host_cert_issuer(store.spec.ca_name, now).certificate,
             known=issuers,
-            trusted=_desired_trusted_cas(store, authorities, now),
+            trusted=_desired_trusted_cas(store, cas, now),
             lifetime=datetime.timedelta(days=settings.leaf_days),
             renew_fraction=jitter_renew_fraction(settings.renew_fraction, certificates.hostname),
-            successors=authorities.get_successor_certificates(store.spec.authority),
-            renew_before=(renew_before or {}).get(store.spec.authority),
+            successors=cas.get_successor_certificates(store.spec.ca_name),
+            renew_before=(renew_before or {}).get(store.spec.ca_name),
             external=exchange,
             chains=chains if certificates.presents_ca_chain(base) else {},
         )
     return desired
 
 
-def _desired_trusted_cas(
-    store: StoreSpec, authorities: ClusterCas, now: datetime.datetime
-) -> Chain:
+def _desired_trusted_cas(store: StoreSpec, cas: ClusterCas, now: datetime.datetime) -> Chain:
     """Return the CA certificates that a store's truststore should hold.
 
     :raises ExternalCaError: if a file of external CAs is unusable, or lists one of the cluster's
         own CAs.
     """
     if not store.issuers:
-        roots = (
-            pki_external_ca.read_external_roots(authorities.folder, now)
-            if store.kafka_client
-            else ()
-        )
-        return (*authorities.trusted_certificates(store.spec.authority, now), *roots)
+        roots = pki_external_ca.read_external_roots(cas.folder, now) if store.kafka_client else ()
+        return (*cas.trusted_certificates(store.spec.ca_name, now), *roots)
     external_cas = pki_external_ca.read_external_client_cas(store.issuers)
-    if own := [ca for ca in external_cas if ca in authorities.all_certificates()]:
+    if own := [ca for ca in external_cas if ca in cas.all_certificates()]:
         raise ExternalCaError(
             f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
             "certificates other listeners accept: remove its certificate from that file"
         )
-    for ca in authorities.all_generations():
+    for ca in cas.all_generations():
         for number, chain in ca.chains.items():  # a replaced chain is valid until it expires
             problem = describe_trusted_superior(store.issuers, external_cas, chain)
             if problem and now <= chain[0].not_valid_after_utc:
@@ -279,7 +273,7 @@ def _java_keystore_decisions(certificates: HostCertificates, unit: str) -> list[
 def find_ca_directory_mismatches(
     certificates: HostCertificates,
     observed: Mapping[str, ObservedStore],
-    authorities: ClusterCas,
+    cas: ClusterCas,
     now: datetime.datetime,
 ) -> dict[str, str]:
     """Return, by keystore, a message if its certificates show that the operator's CA directory is
@@ -287,17 +281,17 @@ def find_ca_directory_mismatches(
     """
     # An external root may have signed a host's certificate directly, before a switch back to the
     # cluster's own CA.
-    roots = pki_external_ca.read_external_roots(authorities.folder, now)
+    roots = pki_external_ca.read_external_roots(cas.folder, now)
     return {
         base: describe_ca_directory_mismatch(
             observed[base],
-            authorities.all_certificates(),
-            authorities.trusted_certificates(store.spec.authority, now),
+            cas.all_certificates(),
+            cas.trusted_certificates(store.spec.ca_name, now),
             certificates.is_externally_signed(base)
             or any(is_issued_by(leaf, root) for leaf in observed[base].chain[:1] for root in roots),
         )
         or (
-            _describe_unknown_chain(observed[base], authorities)
+            _describe_unknown_chain(observed[base], cas)
             if certificates.presents_ca_chain(base)
             else ""
         )

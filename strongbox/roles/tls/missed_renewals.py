@@ -52,7 +52,7 @@ def has_missed_renewal(
     """Return whether one of a host's stores still has a certificate that it should have renewed."""
     for base, store in certificates.stores.items():
         leaf = stores[base].leaf_certificate
-        cutoff = missed.get((certificates.hostname, store.spec.authority))
+        cutoff = missed.get((certificates.hostname, store.spec.ca_name))
         is_external = certificates.is_externally_signed(base)
         if leaf and is_issued_before(leaf, cutoff, is_external, store.spec.backdated):
             return True

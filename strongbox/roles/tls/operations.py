@@ -91,11 +91,11 @@ def write_key_and_trust_stores(
         return
 
     # 3. Have the host generate keys, certify them, and write the stores.
-    authorities = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
+    cas = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     for_own_cas, for_external_ca = _split_keystores_by_issuer(due, only_trust=only_trust)
     try:
-        _authenticate_newly_trusted_cas(certificates, plan, authorities)
-        chains = yield from _certify_with_own_cas(certificates, for_own_cas, authorities)
+        _authenticate_newly_trusted_cas(certificates, plan, cas)
+        chains = yield from _certify_with_own_cas(certificates, for_own_cas, cas)
         if chains is None:
             return
         own = {base: decision for base, decision in due.items() if base not in for_external_ca}
@@ -164,7 +164,7 @@ def _split_keystores_by_issuer(
 
 
 def _certify_with_own_cas(
-    certificates: HostCertificates, due: Mapping[str, StoreDecision], authorities: ClusterCas
+    certificates: HostCertificates, due: Mapping[str, StoreDecision], cas: ClusterCas
 ) -> Generator[Command, None, dict[str, Chain] | None]:
     """Return the chain for a new key of each keystore; None if the host could not generate them.
 
@@ -173,7 +173,7 @@ def _certify_with_own_cas(
     keyring = get_shared_ca_keyring(certificates.settings)
     now = get_renewal_reference_time()
     try:
-        return certify_new_host_keys(due, authorities, keyring, now)
+        return certify_new_host_keys(due, cas, keyring, now)
     except HostCallError as error:  # stops this host, as a failed write does
         yield FunctionCommand(fail_operation, (error.reason,), {})
         return None
@@ -200,7 +200,7 @@ def _write_externally_signed_store(
 
 
 def _authenticate_newly_trusted_cas(
-    certificates: HostCertificates, plan: HostStorePlan, authorities: ClusterCas
+    certificates: HostCertificates, plan: HostStorePlan, cas: ClusterCas
 ) -> None:
     """Authenticate the CAs that are added to truststores and chains, as the CA directory may have
     changed during the run.
@@ -226,18 +226,18 @@ def _authenticate_newly_trusted_cas(
         return
     # The external roots are covered by the trust anchor, which is checked below.
     known_cas = (
-        *authorities.all_certificates(),
-        *external_ca.read_external_roots(authorities.folder, get_renewal_reference_time()),
+        *cas.all_certificates(),
+        *external_ca.read_external_roots(cas.folder, get_renewal_reference_time()),
     )
-    if chains - {ca.chain for ca in authorities.all_generations()} or any(
-        ca not in known_cas or ca in authorities.retired_certificates() for ca in gained
+    if chains - {ca.chain for ca in cas.all_generations()} or any(
+        ca not in known_cas or ca in cas.retired_certificates() for ca in gained
     ):
         raise CaError(
-            f"{authorities.folder} changed during the run: find out who changed this CA directory "
+            f"{cas.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
         )
     ca_directory_authentication.authenticate_host_cas(
-        certificates, plan.observed.stores, authorities, get_renewal_reference_time()
+        certificates, plan.observed.stores, cas, get_renewal_reference_time()
     )
 
 

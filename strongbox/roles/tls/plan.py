@@ -328,6 +328,6 @@ def describe_ca_directory_mismatch(
     return ""
 
 
-def _ca_subject_without_generation(authority: x509.Name) -> str:
+def _ca_subject_without_generation(issuer: x509.Name) -> str:
     """Return a CA's subject as text, without the generation number."""
-    return re.sub(r" g\d+(?=,|$)", "", authority.rfc4514_string())
+    return re.sub(r" g\d+(?=,|$)", "", issuer.rfc4514_string())

@@ -87,12 +87,12 @@ class HostCertificates:
     def is_externally_signed(self, base: str) -> bool:
         """Whether an external CA issues the store's certificate."""
         store = self.stores[base]
-        return self.settings.uses_external_ca(store.spec.authority) and not store.kafka_client
+        return self.settings.uses_external_ca(store.spec.ca_name) and not store.kafka_client
 
     def presents_ca_chain(self, base: str) -> bool:
         """Whether the store is a server's, and so gets its CA's chain to a company's root."""
         spec = self.stores[base].spec
-        return SERVER_AUTH in spec.usages and self.settings.uses_ca_chain(spec.authority)
+        return SERVER_AUTH in spec.usages and self.settings.uses_ca_chain(spec.ca_name)
 
     def get_store_paths(self, base: str) -> StorePaths:
         return keystores.build_store_paths(base, self.get_store_type(base))

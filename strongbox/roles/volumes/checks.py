@@ -91,8 +91,8 @@ def check_ebs_keys(it: CheckInput) -> CheckResult:
     "SC-12",
     "SC-28(1)",
     where=_lists_key_checks,
-    off=_explain_no_luks,
-    off_serves=("PCI 3.6.1.2",),
+    disabled_by=_explain_no_luks,
+    serves_when_disabled=("PCI 3.6.1.2",),
 )
 def check_luks_keys(it: CheckInput) -> CheckResult:
     return evidence.check_luks_headers_and_backups(it.name, it.host)
@@ -104,7 +104,7 @@ def check_luks_keys(it: CheckInput) -> CheckResult:
     "custody_try_days",
     "SC-12(1)",
     where=_lists_key_checks,
-    off=lambda it: _explain_no_luks(it) or ("" if it.key_test_days else _NO_KEY_TESTS),
+    disabled_by=lambda it: _explain_no_luks(it) or ("" if it.key_test_days else _NO_KEY_TESTS),
 )
 def check_key_tests(it: CheckInput) -> CheckResult:
     findings = find_overdue_drills(it.host, it.key_test_days)

@@ -65,7 +65,7 @@ def list_ebs_volume_ids(host: VolumesHost) -> list[str]:
 
 def read_recorded_ebs_kms_keys(name: str, host: VolumesHost) -> dict[str, str]:
     """Return the KMS key that deploys/ebs.py recorded for each volume; empty if it has none."""
-    probe = make_probe_query(read_file_lines, str(EBS_VERIFIED_FILE), blank=list[str]())
+    probe = make_probe_query(read_file_lines, str(EBS_VERIFIED_FILE), on_new_host=list[str]())
     record = require_fact(get_cached_or_query(probe, name), f"{EBS_VERIFIED_FILE} on {name}")
     recorded = dict(line.partition(" ")[::2] for line in record)
     return {volume: recorded.get(volume, "") for volume in list_ebs_volume_ids(host)}
@@ -94,4 +94,4 @@ def check_ebs_volumes(
     """
     on_host = check_ebs_kms_keys(name, host, kms_key)
     in_aws = ask_aws(read_recorded_ebs_kms_keys(name, host))
-    return replace(in_aws, wrong=[*on_host.wrong, *in_aws.wrong])
+    return replace(in_aws, findings=[*on_host.findings, *in_aws.findings])

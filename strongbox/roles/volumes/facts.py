@@ -15,4 +15,4 @@ def make_volumes_probe(of: VolumesHost) -> HostQuery[ObservedVolumes]:
     targets = [
         (item.name, item.settings.device, item.mapping, item.mount) for item in of.desired_volumes
     ]
-    return make_probe_query(probe_volumes, targets, blank=ObservedVolumes({}, blind=True))
+    return make_probe_query(probe_volumes, targets, on_new_host=ObservedVolumes({}, blind=True))

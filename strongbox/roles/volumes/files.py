@@ -62,7 +62,7 @@ class VolumesHost:
 
     :param custody: returns the client for the key service that wraps LUKS keys, which all hosts of
         a run share. It is contacted only to format or open a volume, or to change keys.
-    :param ours: a description of each volume of the cluster, by LUKS UUID.
+    :param volumes_by_uuid: a description of each volume of the cluster, by LUKS UUID.
     :param unit: name of the service that stores its data on the volumes, such as ``kafka``;
         empty if strongbox does not manage it.
     :param records_dir: directory on the operator's machine with recovery keys and header backups.
@@ -78,7 +78,7 @@ class VolumesHost:
     base_dir: str
     settings: VolumesSettings
     custody: Callable[[], Custody]
-    ours: Mapping[str, str]
+    volumes_by_uuid: Mapping[str, str]
     unit: str
     records_dir: str
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)

@@ -87,7 +87,7 @@ def plan_or_refuse_volumes(
     plans = plan.plan_host_volumes(
         volumes.desired_volumes,
         _drop_outdated_pins(volumes, disks),
-        volumes.ours,
+        volumes.volumes_by_uuid,
         verified_ebs=looked.verified_ebs,
         confirmed=volumes.settings.wipe_confirm,
     )

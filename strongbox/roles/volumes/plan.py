@@ -308,7 +308,7 @@ def needs_unlocking(steps: Sequence[VolumeStep]) -> bool:
 def plan_host_volumes(
     volumes: Sequence[DesiredVolume],
     seen: Mapping[str, ObservedDisk],
-    ours: Mapping[str, str],
+    volumes_by_uuid: Mapping[str, str],
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
 ) -> dict[str, list[VolumeStep] | VolumeRefusal]:
@@ -317,8 +317,8 @@ def plan_host_volumes(
 
     :param seen: the disks' state, by volume name. A missing entry means that the disk could not be
         inspected.
-    :param ours: a description of each volume of the cluster, such as ``"volume 'main' of kafka2"``,
-        by LUKS UUID.
+    :param volumes_by_uuid: a description of each volume of the cluster, such as ``"volume 'main' of
+        kafka2"``, by LUKS UUID.
     :param verified_ebs: ids of EBS volumes that were verified to be encrypted.
     :param confirmed: ``HOST:SERIAL`` of each disk that may be wiped in this run.
     """
@@ -334,7 +334,9 @@ def plan_host_volumes(
             reason = VolumeRefusalReason.SAME_DISK
             results[volume.name] = VolumeRefusal(reason, volume, repr(other.name), disk.serial)
         else:
-            results[volume.name] = plan_volume(volume, disk, ours, verified_ebs, confirmed)
+            results[volume.name] = plan_volume(
+                volume, disk, volumes_by_uuid, verified_ebs, confirmed
+            )
     return results | _combine_wipe_advice(results, confirmed)
 
 
@@ -370,7 +372,7 @@ def _combine_wipe_advice(
 def plan_volume(
     volume: DesiredVolume,
     seen: ObservedDisk,
-    ours: Mapping[str, str],
+    volumes_by_uuid: Mapping[str, str],
     verified_ebs: frozenset[str] = frozenset(),
     confirmed: str = "",
 ) -> list[VolumeStep] | VolumeRefusal:
@@ -379,7 +381,7 @@ def plan_volume(
     if seen.luks:
         disk_uuid, kind = seen.luks.uuid, "LUKS"
     is_this_volume = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
-    is_other_volume = disk_uuid in ours and not is_this_volume
+    is_other_volume = disk_uuid in volumes_by_uuid and not is_this_volume
     lacks_luks = volume.is_luks and disk_uuid == volume.uuid and not seen.luks
     # Under a mapping with the pinned key, only the header was overwritten.
     substituted = is_substituted(seen, volume.uuid) and not _has_pinned_key(volume.uuid, seen)
@@ -389,7 +391,11 @@ def plan_volume(
         *_list_device_problems(volume, seen),
         *_list_mount_point_problems(volume, seen),
         (lacks_luks and is_other_volume, VolumeRefusalReason.SUBSTITUTED_PLAIN, ""),
-        (is_other_volume, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}"),
+        (
+            is_other_volume,
+            VolumeRefusalReason.OTHER_VOLUME,
+            f"{volumes_by_uuid.get(disk_uuid)}, as {kind}",
+        ),
     )
     if refusal := _find_first_refusal(volume, seen, reasons):
         return refusal

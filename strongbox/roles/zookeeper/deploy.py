@@ -19,7 +19,11 @@ from strongbox.roles.zookeeper.operations import (
     find_zookeeper_stop_blockers,
     list_skipped_servers,
 )
-from strongbox.services.lifecycle import Differs, OfHost, poll_until_no_problem
+from strongbox.services.lifecycle import (
+    FindCertificateMismatch,
+    HostPredicate,
+    poll_until_no_problem,
+)
 
 configure, restart_all = ZOOKEEPER.configure, ZOOKEEPER.restart_all
 reload_certificates, reload_on_current_host = (
@@ -29,13 +33,16 @@ reload_certificates, reload_on_current_host = (
 
 
 def start_and_roll_zookeepers(
-    ensemble: Ensemble, brokers_have_data: Callable[[], bool], stores_due: OfHost, differs: Differs
+    ensemble: Ensemble,
+    brokers_have_data: Callable[[], bool],
+    stores_due: HostPredicate,
+    find_mismatch: FindCertificateMismatch,
 ) -> None:
     """Start stopped servers, then restart outdated ones, the leader last. Call on every host."""
     observed, states = _observe_ensemble(ensemble)
     _check_changes_are_safe(observed, states, ensemble)
     start_stopped(ensemble, brokers_have_data, lambda _: False, restart_follows=True)
-    ZOOKEEPER.rolling_restart(ensemble, stores_due, differs)
+    ZOOKEEPER.rolling_restart(ensemble, stores_due, find_mismatch)
 
 
 def has_leader(ensemble: Ensemble) -> bool:
@@ -46,7 +53,7 @@ def has_leader(ensemble: Ensemble) -> bool:
 def start_stopped(
     ensemble: Ensemble,
     brokers_have_data: Callable[[], bool],
-    closed: OfHost,
+    closed: HostPredicate,
     *,
     restart_follows: bool = False,
 ) -> None:
@@ -69,7 +76,7 @@ def start_stopped(
 
 
 def _observe_ensemble(
-    ensemble: Ensemble, closed: OfHost = lambda _: False
+    ensemble: Ensemble, closed: HostPredicate = lambda _: False
 ) -> tuple[Mapping[str, ObservedZookeeper], Mapping[str, restart_safety.ServerState]]:
     """Return each server's probe result and its state in the quorum, as of planning."""
     observed = ZOOKEEPER.observe_all(ensemble, closed)

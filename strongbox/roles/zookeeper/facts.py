@@ -20,5 +20,5 @@ def make_zookeeper_probe(node: ZookeeperHost) -> HostQuery[ObservedZookeeper]:
         f"{layout.config}/zoo.cfg",
         layout.data,
         (node.common.hostname, node.settings.client_port, node.store.password),
-        blank=ObservedZookeeper(askable=False),
+        on_new_host=ObservedZookeeper(is_queryable=False),
     )

@@ -36,7 +36,7 @@ class ServiceState:
         recorded by its ExecStartPre and later by the process.
     :param stores: the digest of the keystores and truststores on disk.
     :param silent: it is running, but does not respond.
-    :param askable: the host has the keystore and truststore that are needed to query it.
+    :param is_queryable: the host has the keystore and truststore that are needed to query it.
     :param full: the percentage used of each nearly full mount point of its data.
     :param under_way: systemd is starting or stopping it right now, as in a crash loop.
     :param disk_failures: the I/O errors that no operator has dealt with yet.
@@ -48,7 +48,7 @@ class ServiceState:
     stores: str = ""
     has_data: bool = False
     silent: bool = False
-    askable: bool = True
+    is_queryable: bool = True
     full: Mapping[str, int] = field(default_factory=dict)
     under_way: bool = False
     disk_failures: tuple[DiskFailure, ...] = ()
@@ -85,7 +85,7 @@ def read_common_service_state(unit: str, data: list[str], stores: list[str]) -> 
         "enabled": unit_properties["UnitFileState"] == "enabled",
         "started_with": read_startup_digests(unit),
         "stores": compute_keystores_digest(stores),
-        "askable": all(Path(file).exists() and Path(file).stat().st_size for file in stores),
+        "is_queryable": all(Path(file).exists() and Path(file).stat().st_size for file in stores),
         "full": dict(filter(None, map(find_nearly_full_mount, data))),
         "disk_failures": read_disk_failures((unit,)),
     }

@@ -243,7 +243,7 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
     phase = old_cluster.takeover_phase
     status = AdoptionStatus(
         serves=_are_all_serving(brokers, phase),
-        ours=[node.settings.broker_id for node in brokers.values()],
+        new_brokers=[node.settings.broker_id for node in brokers.values()],
         configured=phase,
         quorum=(bool(old_cluster.controllers), bool(cluster.controllers)),
         # Until the quorum can be queried, assume that every old node is a voter.
@@ -275,7 +275,7 @@ def _add_observed_progress(
         relay = make_kafka_request_relay(name, connection)
         # Old brokers lose the quorum when the old voters leave it.
         if status.configured is Phase.SHARED:
-            relay = replace(relay, forwarders=[*status.ours])
+            relay = replace(relay, forwarders=[*status.new_brokers])
         assignment = retry_broker_request(
             partial(_observe_partitions, relay, is_rollback), FAILURE_DETECTION_S
         )
@@ -477,12 +477,14 @@ def replica_placement_for_phase(cluster: Cluster, phase: Phase) -> DesiredPlacem
     extra_replica_brokers = names.keys() if is_on_old_brokers else joins.brokers.keys()
     return replace(
         _placement_on_all_brokers(cluster),
-        off=extra_replica_brokers if phase in (Phase.JOINED, Phase.MOVED) else (),
-        copies={} if is_on_old_brokers else declared_replica_placement(cluster).copies,
-        beside=extra_replica_brokers,
-        least=1 if is_on_old_brokers else settings.default_replication_factor,
-        most=len(joins.brokers) if is_on_old_brokers else len(names),
-        even=not is_on_old_brokers,
+        draining=extra_replica_brokers if phase in (Phase.JOINED, Phase.MOVED) else (),
+        replication_factors={}
+        if is_on_old_brokers
+        else declared_replica_placement(cluster).replication_factors,
+        extra_replica_brokers=extra_replica_brokers,
+        min_replicas=1 if is_on_old_brokers else settings.default_replication_factor,
+        max_replicas=len(joins.brokers) if is_on_old_brokers else len(names),
+        balance=not is_on_old_brokers,
     )
 
 
@@ -497,7 +499,7 @@ def placement_without_broker(cluster: Cluster, broker: int) -> DesiredPlacement:
             f"{', '.join(map(str, require_adopted_cluster(cluster).brokers))}): give one of these "
             "IDs. Nothing was changed"
         )
-    return replace(_placement_on_all_brokers(cluster), off=[broker])
+    return replace(_placement_on_all_brokers(cluster), draining=[broker])
 
 
 def adopted_controller_ids(cluster: Cluster) -> set[int]:
@@ -523,7 +525,8 @@ def placement_after_takeover(cluster: Cluster) -> DesiredPlacement:
             f"the registered brokers could not be read from the controllers: {error}"
         ) from None
     return replace(
-        _placement_on_all_brokers(cluster), off=registered_ids - cluster.broker_hosts_by_id.keys()
+        _placement_on_all_brokers(cluster),
+        draining=registered_ids - cluster.broker_hosts_by_id.keys(),
     )
 
 
@@ -532,5 +535,9 @@ def _placement_on_all_brokers(cluster: Cluster) -> DesiredPlacement:
     old = require_adopted_cluster(cluster).brokers
     names = cluster.broker_hosts_by_id | old
     return replace(
-        declared_replica_placement(cluster), names=names, copies={}, old=old.keys(), even=False
+        declared_replica_placement(cluster),
+        names=names,
+        replication_factors={},
+        old=old.keys(),
+        balance=False,
     )

@@ -139,7 +139,7 @@ def _has_hybrid_listener(cluster: Cluster) -> bool:
 
 def _service_key_exchange_probe(node: DeclaredHost) -> HostQuery[ProcessKeyExchange]:
     return make_probe_query(
-        hybrid_support_probe.probe_process_key_exchange, node.unit, blank=ProcessKeyExchange()
+        hybrid_support_probe.probe_process_key_exchange, node.unit, on_new_host=ProcessKeyExchange()
     )
 
 
@@ -147,7 +147,7 @@ def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupp
     return make_probe_query(
         hybrid_support_probe.probe_clients_for_hybrid_kex,
         node.common.java,
-        blank=ClientHybridSupport(),
+        on_new_host=ClientHybridSupport(),
     )
 
 

@@ -40,7 +40,9 @@ _ALTERNATIVES = ("/usr/bin/java", "/bin/java", "/etc/alternatives/java")
 
 def make_missing_java_probe(unit: str, java: str) -> HostQuery[bool]:
     """Return the probe for whether a service is running while the Java launcher does not exist."""
-    return make_probe_query(java_switch_probe.is_running_but_java_missing, unit, java, blank=False)
+    return make_probe_query(
+        java_switch_probe.is_running_but_java_missing, unit, java, on_new_host=False
+    )
 
 
 def is_java_missing(unit: str, java: str) -> bool:
@@ -65,7 +67,7 @@ def make_java_state_probe(here: HostInputs) -> HostQuery[JavaState]:
     stores = here.certificates
     has_pkcs12 = any(stores.get_store_type(base) is StoreType.PKCS12 for base in stores.stores)
     return make_probe_query(
-        java_switch_probe.inspect_java, here.java, modules, has_pkcs12, blank=JavaState()
+        java_switch_probe.inspect_java, here.java, modules, has_pkcs12, on_new_host=JavaState()
     )
 
 

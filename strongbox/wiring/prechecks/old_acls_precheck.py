@@ -36,7 +36,7 @@ def check_old_authorizer(brokers: dict[int, str]) -> Commands:
 
     + brokers: their addresses, by ID
     """
-    probe = make_probe_query(probe_old_authorizer, brokers, blank=False)
+    probe = make_probe_query(probe_old_authorizer, brokers, on_new_host=False)
     if require_fact(query_uncached(probe, host.name), "whether the old brokers enforce ACLs"):
         warn_of_destructive_change(_CHANGE)
     host.noop("nothing to do on the host")

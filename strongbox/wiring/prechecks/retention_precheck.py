@@ -85,5 +85,5 @@ def _warn_of_notable_change(what: str) -> None:
 
 
 def _read_properties(path: str, names: Iterable[str]) -> dict[str, str]:
-    probe = make_probe_query(probe_properties_file, path, [*names], blank=dict[str, str]())
+    probe = make_probe_query(probe_properties_file, path, [*names], on_new_host=dict[str, str]())
     return require_fact(get_cached_or_query(probe), path)

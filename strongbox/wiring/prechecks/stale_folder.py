@@ -350,7 +350,7 @@ def _find_newer_cas(context: HostContext, report: HostStoresReport) -> Iterator[
         return
     cas = load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     for base, store in certificates.stores.items():
-        trusted = cas.trusted_certificates(store.spec.authority, now)
+        trusted = cas.trusted_certificates(store.spec.ca_name, now)
         # A certificate of a foreign CA says nothing about this folder's age.
         found = on_host.get(base, ObservedStore())
         if text := describe_ca_directory_mismatch(found, cas.all_certificates(), trusted, True):

@@ -47,7 +47,7 @@ def list_specs(
 ) -> list[certificate_profiles.LeafSpec]:
     """Return the servers' certificates that would come with the CA's chain."""
     is_used = cluster.any_host.tls.uses_ca_chain(ca.name)
-    return [store.spec for store in stores if is_used and store.spec.authority is ca.name]
+    return [store.spec for store in stores if is_used and store.spec.ca_name is ca.name]
 
 
 REQUESTS_FOLDER = "ca-requests"

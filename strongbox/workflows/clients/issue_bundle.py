@@ -368,7 +368,7 @@ def _create_and_deliver(
     # A writer's first bundle has no key to keep, nor has that of a forgotten one.
     is_first_of_writer = bool(application.writes) and not previous
     new_key = new_signing_key or is_first_of_writer
-    ca_folder = issuer.authorities.folder
+    ca_folder = issuer.cas.folder
     local = delivery.find_local_output_folder(previous)
     previous_folder = Path(local, previous.name) if previous and local else None
     if previous and application.writes and not new_key:

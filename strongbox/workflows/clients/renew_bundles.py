@@ -45,7 +45,7 @@ def _find_refusal(item: ClientIdentity, issuer: ClientCertIssuer) -> str:
             f"was revoked or forgotten, so {records.anchor} suspends its renewal: if it should "
             f"have a new key, and its destination is safe, run `{item.command}`"
         )
-    problem = find_record_problem(item, issuer.authorities) if item.has_certificate else ""
+    problem = find_record_problem(item, issuer.cas) if item.has_certificate else ""
     if problem := problem or records.find_problem(item):
         return (
             f"its record {problem}: restore it from Git or, if you did issue it, run "

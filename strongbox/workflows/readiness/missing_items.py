@@ -225,7 +225,7 @@ class _Assessment:
 
     :param value: the value to paste.
     :param hosts: those to which the setting applies; none if the cluster does not need it.
-    :param faults: for each host whose value falls short, why.
+    :param shortfalls: for each host whose value falls short, why.
     :param problems: what the folder lacks besides the setting.
     :param before: the steps before the setting is pasted.
     :param note: what the operator must adapt or provide.
@@ -236,7 +236,7 @@ class _Assessment:
     places: SettingPlaces
     value: Any
     hosts: list[str]
-    faults: dict[str, str]
+    shortfalls: dict[str, str]
     after: list[Step]
     note: str
     problems: list[str] = field(default_factory=list)
@@ -255,28 +255,28 @@ def _assess_setting(
         if isinstance(settings, setting.role)
     }
     hosts = [name for name, settings in by_host.items() if advice.applies(settings)]
-    faults = {
-        name: fault
+    shortfalls = {
+        name: shortfall
         for name in hosts
-        if (fault := advice.find_problem(getattr(by_host[name], setting.attribute)))
+        if (shortfall := advice.find_problem(getattr(by_host[name], setting.attribute)))
     }
     after: list[Step] = [*map(_with_inventory, advice.then)]
-    found = _Assessment(cluster, places, advice.value, hosts, faults, after, advice.note)
+    found = _Assessment(cluster, places, advice.value, hosts, shortfalls, after, advice.note)
     if refine := _REFINEMENTS.get(setting.key):
         refine(found)
     if not found.hosts:
         return
     problems = []
-    for fault in dict.fromkeys(found.faults.values()):
-        names = [name for name, text in found.faults.items() if text == fault]
+    for shortfall in dict.fromkeys(found.shortfalls.values()):
+        names = [name for name, text in found.shortfalls.items() if text == shortfall]
         where = "" if len(names) == len(by_host) else f" on {abbreviate(names)}"
-        problems.append(f"{setting.key} {fault}{where}")
+        problems.append(f"{setting.key} {shortfall}{where}")
     steps = [*found.before]
-    if found.faults:
+    if found.shortfalls:
         # The other hosts may refuse the setting.
         only_these = len(hosts) < len(by_host)
         steps += filter(None, [found.note])
-        steps += places.plan(setting.key, found.value, [*found.faults], only_these)
+        steps += places.plan(setting.key, found.value, [*found.shortfalls], only_these)
     item = Item(setting.key, advice.rank, advice.title, advice.why, advice.page)
     item = _conclude(item, problems + found.problems, steps + found.after)
     if item.state is State.DONE and found.question:
@@ -295,10 +295,10 @@ def _refine_cryptoperiods(found: _Assessment) -> None:
     missing = [kind for kind in needed if kind not in days]
     # Policies differ, but a period of many times the usual one is none.
     too_long = [kind for kind in needed if days.get(kind, 0) > max(2 * usual_days[kind], 1825)]
-    faults = [f"has no {', '.join(missing)}"] if missing else []
-    faults += [f"allows {days[kind]} days for {kind}" for kind in too_long]
-    if days and faults:
-        found.faults = dict.fromkeys(found.hosts, " and ".join(faults))
+    shortfalls = [f"has no {', '.join(missing)}"] if missing else []
+    shortfalls += [f"allows {days[kind]} days for {kind}" for kind in too_long]
+    if days and shortfalls:
+        found.shortfalls = dict.fromkeys(found.hosts, " and ".join(shortfalls))
     found.value = days | {kind: usual_days[kind] for kind in missing + too_long}
 
 
@@ -330,7 +330,7 @@ def _refine_signing(found: _Assessment) -> None:
     key = signing.key.strip() or found.value
     found.value = key
     exists = Path(key).expanduser().is_file()
-    if not exists and not found.faults and report_signers.list_fingerprints(signing):
+    if not exists and not found.shortfalls and report_signers.list_fingerprints(signing):
         # As in a CI job without secrets.
         found.question = f"This machine lacks {key}. Has everyone who verifies a listed key there?"
         return
@@ -415,7 +415,7 @@ def _have_keys_changed(
 def _refine_ca_keys(found: _Assessment) -> None:
     cluster = found.cluster
     if not _has_cas(cluster):
-        if not found.faults:
+        if not found.shortfalls:
             found.problems.append("the cluster has no CAs yet")
         found.after += map(_with_inventory, ("strongbox ca policy", "strongbox ca init"))
         return
@@ -575,8 +575,8 @@ def _assess_key_holders(cluster: Cluster, places: SettingPlaces) -> Iterator[Ite
     if custody.kind != "local":
         item = replace(item, id="custody_kind", title="Wrap the disk keys with the key service")
         for endpoint in custody.list_boot_endpoints():
-            if fault := judge_server(endpoint.url):
-                problems.append(f"the address of the key service {fault}")
+            if shortfall := judge_server(endpoint.url):
+                problems.append(f"the address of the key service {shortfall}")
                 steps.append("Name your key service in the `custody_` settings.")
     elif len(custody.recipients) < 2:
         problems.append("custody_recipients has only one recipient")

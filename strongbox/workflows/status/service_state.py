@@ -103,7 +103,7 @@ def describe_service(
 
 def has_unloaded_stores(state: ServiceState) -> bool:
     """A missing file also changes the stores' digest, but is nothing to load."""
-    return state.askable and not state.has_current_keystores
+    return state.is_queryable and not state.has_current_keystores
 
 
 def _plan_volumes(

@@ -418,7 +418,9 @@ def _search_host_for_leaks(
             "encryption: see volumes.ebs"
             for disk, volume in disk_search.ebs.items()
         ]
-        return CheckResult(findings, f"{', '.join(disk_search.disks)} read in full", off=exempt)
+        return CheckResult(
+            findings, f"{', '.join(disk_search.disks)} read in full", exemptions=exempt
+        )
 
     yield from evaluate.evaluate_check(FILES, name, check_files)
     if crashed:

@@ -31,7 +31,7 @@ class CheckInput:
 
 @define_check(
     "keys.age", "No key is older than the cryptoperiod of its kind", "PCI 3.7.4",
-    off=lambda it: "" if it.periods.days else f"{cryptoperiods.SETTING} is not set",
+    disabled_by=lambda it: "" if it.periods.days else f"{cryptoperiods.SETTING} is not set",
 )  # fmt: skip
 def check_key_age(it: CheckInput) -> CheckResult:
     first_seen = it.inherit(it.reports).first_listed

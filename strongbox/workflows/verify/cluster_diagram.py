@@ -106,7 +106,7 @@ def _place_listener(host: ExpectedHost, listener: Listener) -> tuple[str, str, b
         position = _WORKER, "REST API", False
     elif listener.protocol == "https":
         position = host.unit, listener.name or "metrics", False
-    elif listener.authority == "clients":
+    elif listener.ca_name == "clients":
         position = _BROKER, listener.name, True
     elif host.broker and listener.port == host.broker.port:
         position = _BROKER, "replication", False

@@ -183,17 +183,17 @@ def list_member_probes(here: HostContext) -> list[HostQuery[Any]]:
 )
 def check_members(here: HostContext) -> CheckResult:
     if _is_takeover(here):
-        return CheckResult((), "", off=("kafka_joins",))
+        return CheckResult((), "", exemptions=("kafka_joins",))
     findings: list[str] = []
-    unclear, summaries = [], []
+    unknown, summaries = [], []
     for part in _list_parts(here):
         try:
             result = part(here)
         except (InspectionError, PyinfraError) as error:  # must not hide the other findings
-            unclear.append(str(error))
+            unknown.append(str(error))
             continue
-        findings += result.wrong
-        summaries.append(str(result.seen))
-        if not result.seen:
-            unclear.append(f"the cluster reports {result.seen}: check that they are running")
-    return CheckResult(findings, f"{', '.join(summaries)}, as reported by the cluster", unclear)
+        findings += result.findings
+        summaries.append(str(result.evidence))
+        if not result.evidence:
+            unknown.append(f"the cluster reports {result.evidence}: check that they are running")
+    return CheckResult(findings, f"{', '.join(summaries)}, as reported by the cluster", unknown)

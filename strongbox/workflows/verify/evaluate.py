@@ -67,11 +67,11 @@ def list_ports_to_scan(declared: Mapping[str, ExpectedHost], asking: str) -> lis
                     name=declared[name].hostname,
                     port=port.port,
                     protocol=port.protocol,
-                    authority=port.authority,
+                    ca_name=port.ca_name,
                     only_13=only_13,
                     refusals=refusals,
                     plaintext=plaintext,
-                    roots=roots.get(port.authority, ""),
+                    roots=roots.get(port.ca_name, ""),
                 )
             )
         nearer += declared[name].unit == declared[asking].unit
@@ -97,21 +97,23 @@ def evaluate_check(check: Check, host: str, judge: Callable[[], CheckResult]) ->
 
 
 def _list_answers(check: Check, host: str, result: CheckResult) -> list[CheckAnswer]:
-    lines_by_outcome = {CheckOutcome.FINDING: result.wrong, CheckOutcome.UNKNOWN: result.unclear}
+    lines_by_outcome = {CheckOutcome.FINDING: result.findings, CheckOutcome.UNKNOWN: result.unknown}
     answers = [
         CheckAnswer(check, host, outcome, tuple(lines))
         for outcome, lines in lines_by_outcome.items()
         if lines
     ]
-    if result.off:
-        remainder = str(result.seen) if result.seen and not answers else ""
-        answers.append(CheckAnswer(check, host, CheckOutcome.OFF, tuple(result.off), remainder))
+    if result.exemptions:
+        remainder = str(result.evidence) if result.evidence and not answers else ""
+        answers.append(
+            CheckAnswer(check, host, CheckOutcome.OFF, tuple(result.exemptions), remainder)
+        )
     if answers:
         return answers
-    if not result.seen:
-        reason = f"nothing to check was found: {result.seen}".removesuffix(": ")
+    if not result.evidence:
+        reason = f"nothing to check was found: {result.evidence}".removesuffix(": ")
         return [CheckAnswer(check, host, CheckOutcome.UNKNOWN, (reason,))]
-    return [CheckAnswer(check, host, CheckOutcome.HOLDS, (str(result.seen),))]
+    return [CheckAnswer(check, host, CheckOutcome.HOLDS, (str(result.evidence),))]
 
 
 def evaluate_all_checks(
@@ -193,7 +195,11 @@ def _evaluate_availability(name: str, observed: HostInspection) -> CheckAnswer:
 
 def _outcome_if_uninspected(claim: RoleCheck, problem: str) -> tuple[CheckOutcome, tuple[str, ...]]:
     """Return the outcome and evidence of a role's check on a host that could not be inspected."""
-    return (CheckOutcome.OFF, (claim.off,)) if claim.off else (CheckOutcome.UNKNOWN, (problem,))
+    return (
+        (CheckOutcome.OFF, (claim.disabled_by,))
+        if claim.disabled_by
+        else (CheckOutcome.UNKNOWN, (problem,))
+    )
 
 
 def _mark_switched_off_checks(
@@ -226,8 +232,8 @@ def _evaluate_applicable_checks(
     """
 
     def judge(check: HostCheck) -> CheckResult:
-        if off := check.off(declared):
-            return CheckResult((), "", off=(off,))
+        if off := check.disabled_by(declared):
+            return CheckResult((), "", exemptions=(off,))
         if seen is None:
             raise InspectionError(problem)
         return check.judge(declared, seen)

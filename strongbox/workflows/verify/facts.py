@@ -131,7 +131,7 @@ def fetch_port_scans(
     """Have a host scan other hosts' ports, and return the results in the order of *targets*."""
     scans = _call_probe(host, _make_scan_call(declared, targets))
     _require_requested("ports", len(scans) == len(targets))
-    used = {it.other.authority for it in scans if isinstance(it, PortScan) and it.other}
+    used = {it.other.ca_name for it in scans if isinstance(it, PortScan) and it.other}
     _require_requested("CAs", used <= {*declared.identities, NO_CA})
     return scans
 

@@ -158,7 +158,7 @@ def check_posix_acls(declared: ExpectedHost, seen: HostState) -> CheckResult:
     tree_result = _make_file_anomaly_check("acl", "has a POSIX ACL")(declared, seen)
     managed_findings = [f"has a POSIX ACL: {join_truncated(managed)}"] if managed else []
     return CheckResult(
-        [*tree_result.wrong, *managed_findings], tree_result.seen, tree_result.unclear
+        [*tree_result.findings, *managed_findings], tree_result.evidence, tree_result.unknown
     )
 
 
@@ -214,7 +214,7 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
 )  # fmt: skip
 def check_folders_encrypted(declared: ExpectedHost, seen: HostState) -> CheckResult:
     guard_result = require_readable(seen.guard)
-    message = guard_result.said.removeprefix("strongbox guard: ")
+    message = guard_result.message.removeprefix("strongbox guard: ")
     findings = (
         [message or f"the start guard exited with {guard_result.status}"]
         if guard_result.status

@@ -69,7 +69,7 @@ def _check_tpm(context: HostContext) -> CheckResult:
             findings.append(describe_tpm_fault(fault))
         own = {context.name: _read_storage_key(context.name)}
     except HostCallError as error:
-        return CheckResult(findings, "", unclear=[f"its TPM could not be read: {error.reason}"])
+        return CheckResult(findings, "", unknown=[f"its TPM could not be read: {error.reason}"])
     keys = once_per_run("storage keys", lambda: _read_storage_keys(context)) | own
     findings += filter(None, [describe_copied_tpm(context.name, keys)])
     return CheckResult(

@@ -24,7 +24,7 @@ def check_key_ages(
     cryptoperiod.
     """
     keys = [asset for asset in listing.assets if isinstance(asset, KeyAsset) and asset.kind]
-    findings, unclear = [], [*listing.gaps]
+    findings, unknown = [], [*listing.gaps]
     ages: dict[str, list[int]] = {}
     for key in filter(periods.max_age_days, keys):
         created = periods.creation_date(key)
@@ -32,9 +32,9 @@ def check_key_ages(
         if problem := _describe_age_problem(key, created, listed, periods.max_age_days(key), today):
             findings.append(f"{key.name} {problem}")
         elif key.date_error:
-            unclear.append(f"{key.name} is of unknown age: {key.date_error}")
+            unknown.append(f"{key.name} is of unknown age: {key.date_error}")
         elif created is None:
-            unclear.append(
+            unknown.append(
                 f"{key.name} is of unknown age: declare the date of {key.id} in {DATES_SETTING}, "
                 f"or rotate it: {key.rotation}"
             )
@@ -51,8 +51,10 @@ def check_key_ages(
         for key in keys
         if KeyKind(str(key.kind)).needs_cryptoperiod and not periods.max_age_days(key)
     )
-    off = [f"{SETTING} has no {kind!r}" for kind in unlimited]
-    return CheckResult(findings, PassEvidence(sum(map(len, ages.values())), summary), unclear, off)
+    exemptions = [f"{SETTING} has no {kind!r}" for kind in unlimited]
+    return CheckResult(
+        findings, PassEvidence(sum(map(len, ages.values())), summary), unknown, exemptions
+    )
 
 
 def _describe_age_problem(

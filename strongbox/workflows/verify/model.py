@@ -109,7 +109,7 @@ class ExpectedHost:
     :param weaker: a line for each setting that is weaker than its default.
     :param accepted: the ``reason`` and ``until`` date of each accepted security-weakening setting,
         by its name.
-    :param texts: the compliance frameworks to report on, as keys of
+    :param frameworks: the compliance frameworks to report on, as keys of
         `compliance_controls.FRAMEWORKS`.
     :param installed: software folders, for each of which a run has recorded checksums.
     :param switched_off: the checks that security-weakening settings switch off on the host, with
@@ -153,7 +153,7 @@ class ExpectedHost:
     broker: ExpectedBroker | None = None
     weaker: Sequence[str] = ()
     accepted: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    texts: Sequence[str] = ("pci-dss", "hipaa", "nist-800-53")
+    frameworks: Sequence[str] = ("pci-dss", "hipaa", "nist-800-53")
     installed: Sequence[str] = ()
     switched_off: Mapping[Check, Sequence[str]] = field(default_factory=dict)
     external_roots: Mapping[str, str] = field(default_factory=dict)

@@ -18,9 +18,9 @@ def evaluate_for_each_service(judges: Mapping[str, Callable[[], CheckResult]]) -
 
     :param judges: the function that evaluates the check, by unit.
     """
-    wrong: list[str] = []
-    unclear: list[str] = []
-    off: list[str] = []
+    findings: list[str] = []
+    unknown: list[str] = []
+    exemptions: list[str] = []
     seen: list[str] = []
     baselines: list[Sequence[str] | None] = []
     for unit, judge in judges.items():
@@ -28,16 +28,20 @@ def evaluate_for_each_service(judges: Mapping[str, Callable[[], CheckResult]]) -
             result = judge()
         except (InspectionError, PyinfraError) as error:
             result = CheckResult((), "", (str(error),))
-        wrong += (f"{unit}: {line}" for line in result.wrong)
-        unclear += (f"{unit}: {line}" for line in result.unclear)
-        off += (f"{line} ({unit})" for line in result.off)  # such a line begins with its setting
+        findings += (f"{unit}: {line}" for line in result.findings)
+        unknown += (f"{unit}: {line}" for line in result.unknown)
+        exemptions += (
+            f"{line} ({unit})" for line in result.exemptions
+        )  # such a line begins with its setting
         baselines.append(result.baseline)
-        if result.seen:
-            seen.append(f"{unit}: {result.seen}")
-        elif not (result.wrong or result.unclear or result.off):
-            unclear.append(f"{unit}: nothing to check was found: {result.seen}".removesuffix(": "))
+        if result.evidence:
+            seen.append(f"{unit}: {result.evidence}")
+        elif not (result.findings or result.unknown or result.exemptions):
+            unknown.append(
+                f"{unit}: nothing to check was found: {result.evidence}".removesuffix(": ")
+            )
     baseline = None if None in baselines else [line for it in baselines for line in it or ()]
-    return CheckResult(wrong, "; ".join(seen), unclear, off, baseline)
+    return CheckResult(findings, "; ".join(seen), unknown, exemptions, baseline)
 
 
 def combine_role_checks(by_unit: Mapping[str, Sequence[RoleCheck]]) -> list[RoleCheck]:

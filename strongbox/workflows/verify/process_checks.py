@@ -65,15 +65,15 @@ def check_service_running(declared: ExpectedHost, seen: HostState) -> CheckResul
 def check_systemd_unit(declared: ExpectedHost, seen: HostState) -> CheckResult:
     unit = require_readable(seen.unit)
     expected_path = f"/etc/systemd/system/{declared.unit}.service"
-    findings, unclear = _list_unit_deviations(declared, unit, expected_path), []
+    findings, unknown = _list_unit_deviations(declared, unit, expected_path), []
     for name, path in declared.other_units.items():
         try:
             other = require_readable(require_readable(seen.other_units).get(name))
         except InspectionError as error:  # must not hide the other findings
-            unclear.append(f"{name}: {error}")
+            unknown.append(f"{name}: {error}")
             continue
         findings += (f"{name}: {line}" for line in _list_unit_deviations(declared, other, path))
-    return CheckResult(findings, ", ".join([expected_path, *declared.other_units]), unclear)
+    return CheckResult(findings, ", ".join([expected_path, *declared.other_units]), unknown)
 
 
 def _list_unit_deviations(declared: ExpectedHost, unit: UnitProperties, path: str) -> list[str]:
@@ -98,12 +98,12 @@ def check_known_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
         _get_running_process_or_raise(declared, seen).arguments,
         require_readable(seen.versions).by_software(),
     )
-    in_use, off = {}, []
+    in_use, exemptions = {}, []
     if declared.unit != "zookeeper":
         software = "connect" if declared.unit == "kafka-connect" else "kafka"
         in_use[software] = versions.get("kafka", cve_advisories.VENDORS)
         if "kafka" not in versions:
-            off = ["kafka_archive is not an Apache release, so its CVEs are not known"]
+            exemptions = ["kafka_archive is not an Apache release, so its CVEs are not known"]
     if "zookeeper" in declared.identities:
         if "zookeeper" not in versions:
             raise _missing_zookeeper_jar_error(declared)
@@ -116,7 +116,7 @@ def check_known_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
         versions.get("java") or "of unknown version",
         [_effective_jvm_flag(arguments, "UseBASE64Intrinsics")],
     )
-    unclear = [
+    unknown = [
         line
         for item in in_use.items()
         for line in cve_advisories.list_unknown_release_problems(*item)
@@ -127,14 +127,16 @@ def check_known_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
             overrides: Mapping[str, Any] = dict(require_readable(seen.topic_overrides))
             found += open_cves.find_unsafe_record_limits(arguments, config, overrides)
         except InspectionError as error:  # must not hide the other findings
-            unclear.append(str(error))
+            unknown.append(str(error))
     findings, accepted = open_cves.split_off_accepted_cves(found, declared.accepted, today_utc())
     running = ", ".join(map(" ".join, in_use.items()))
     running += (
-        f" (Kafka's version is unknown, and assumed to be {cve_advisories.VENDORS})" if off else ""
+        f" (Kafka's version is unknown, and assumed to be {cve_advisories.VENDORS})"
+        if exemptions
+        else ""
     )
     evidence = PassEvidence(len(in_use), f"{running}; list of {cve_advisories.DATE}")
-    return CheckResult(findings, evidence, unclear, [*off, *accepted])
+    return CheckResult(findings, evidence, unknown, [*exemptions, *accepted])
 
 
 _NO_SCANNER = "evidence_scanner is not set"
@@ -144,11 +146,11 @@ _NO_SCANNER = "evidence_scanner is not set"
     "service.libraries",
     "The scanner in evidence_scanner finds no other vulnerability in the installed jars",
     "PCI 6.3.3", "SI-2",
-    off=lambda declared: "" if declared.scanner else _NO_SCANNER,
+    disabled_by=lambda declared: "" if declared.scanner else _NO_SCANNER,
 )  # fmt: skip
 def check_library_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
     if declared.scanner is None:
-        return CheckResult([], "", off=[_NO_SCANNER])
+        return CheckResult([], "", exemptions=[_NO_SCANNER])
     scan = declared.scanner.scan(require_readable(seen.jars))
     # `service.faults` judges these, as it knows their mitigations.
     listed = {name for advisory in cve_advisories.ADVISORIES for name in advisory.ids}
@@ -162,8 +164,8 @@ def check_library_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
         summary += (
             f"; without a package URL, so perhaps skipped: {join_truncated(scan.unidentified)}"
         )
-    unclear = [scan.error] if scan.error else []
-    return CheckResult(findings, PassEvidence(scan.identified, summary), unclear, accepted)
+    unknown = [scan.error] if scan.error else []
+    return CheckResult(findings, PassEvidence(scan.identified, summary), unknown, accepted)
 
 
 @define_check(

@@ -187,7 +187,7 @@ class VerificationReport:
     :param weaker: each security-weakening setting in use, with its hosts.
     :param accepted: the reason and expiry date of each accepted security-weakening setting or CVE,
         by its name.
-    :param texts: the compliance frameworks to group by, as keys of
+    :param frameworks: the compliance frameworks to group by, as keys of
         `compliance_controls.FRAMEWORKS`.
     :param manifest: the hosts that have each managed file, by path and observed SHA-256.
     :param left_out: hosts of the cluster that the report does not cover.
@@ -212,7 +212,7 @@ class VerificationReport:
     manifest: Mapping[tuple[str, str], Sequence[str]]
     left_out: Sequence[str] = ()
     accepted: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    texts: Sequence[str] = ()
+    frameworks: Sequence[str] = ()
     uninspected: Sequence[str] = ()
     short_of: Mapping[str, Sequence[str]] = field(default_factory=dict)
     strongbox: str = field(default_factory=version.get_running_version)
@@ -291,7 +291,7 @@ class VerificationReport:
             manifest=dict(sorted(manifest.items())),
             left_out=left_out,
             accepted=first.accepted,
-            texts=first.texts,
+            frameworks=first.frameworks,
             uninspected=[name for name in sorted(declared) if looked[name].host is None],
             short_of=short_of,
             inventory=inventory,
@@ -425,7 +425,7 @@ class VerificationReport:
     def requirements_by_framework(self) -> dict[str, list[RequirementCoverage]]:
         """The compliance requirements for which the report has evidence, by framework."""
         return map_checks_to_requirements(
-            self.texts, (claim.check for claim in self.check_summaries)
+            self.frameworks, (claim.check for claim in self.check_summaries)
         )
 
     @cached_property

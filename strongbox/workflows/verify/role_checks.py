@@ -195,9 +195,9 @@ def _for_access(context: HostContext) -> access.CheckInput | None:
 
 def _for_connectors(context: HostContext) -> connectors.CheckInput | None:
     worker = context.connectors
-    if worker is None or worker.question is None:
+    if worker is None or worker.connection is None:
         return None
-    return connectors.CheckInput(context.name, worker.question, worker.configs)
+    return connectors.CheckInput(context.name, worker.connection, worker.configs)
 
 
 def _for_patches(context: HostContext) -> OverdueUpdatesCheck:

@@ -82,7 +82,7 @@ def _check_ports_reachable(declared: ExpectedHost, ports: Sequence[ScannedPort])
             f"port {port} reached from {count_with_noun(count, 'host')}"
             for port, count in reached_counts
         ),
-        off=[_SCANNED_LOCALLY] if declared.is_only_host else (),
+        exemptions=[_SCANNED_LOCALLY] if declared.is_only_host else (),
     )
 
 
@@ -113,7 +113,7 @@ def _apply_check_to_each_scan(
         def check_all_scans(declared: ExpectedHost, ports: Sequence[ScannedPort]) -> CheckResult:
             findings: dict[str, list[str]] = {}
             evidence: list[str] = []
-            unclear: list[str] = []
+            unknown: list[str] = []
             for port in filter(lambda port: about(port.listener), ports):
                 number, observations, errors = port.listener.port, [], []
                 for name, answer in port.connected_scans_by_host.items():
@@ -125,21 +125,21 @@ def _apply_check_to_each_scan(
                         errors.append(f"port {number}: {error}")
                     except Exception:  # a certificate can be malformed
                         errors.append(f"port {number}: the probe result from {name} is invalid")
-                unclear += dict.fromkeys(errors)
+                unknown += dict.fromkeys(errors)
                 if observations:
                     text = ", ".join(sorted(set(observations)))
                     source = count_with_noun(len(observations), "host")
                     source = "the host itself" if declared.is_only_host else source
                     evidence.append(f"port {number} from {source}: {text}")
                 elif not errors and (port.connected_scans_by_host or not port.listener.optional):
-                    unclear.append(f"port {number}: no other host could test it")
+                    unknown.append(f"port {number}: no other host could test it")
             return CheckResult(
                 [
                     f"{line} (seen from {join_truncated(names, shown=3)})"
                     for line, names in findings.items()
                 ],
                 "; ".join(evidence),
-                unclear,
+                unknown,
             )
 
         return check_all_scans
@@ -261,7 +261,11 @@ def _check_classical_kex_rejected(at: PortObservation) -> Iterator[str]:
 )  # fmt: skip
 def _check_hybrid_key_exchange(declared: ExpectedHost, ports: Sequence[ScannedPort]) -> CheckResult:
     result = _check_classical_kex_rejected(declared, ports)
-    return replace(result, seen=f"{result.seen}; {_STAYS_CLASSICAL}") if result.seen else result
+    return (
+        replace(result, evidence=f"{result.evidence}; {_STAYS_CLASSICAL}")
+        if result.evidence
+        else result
+    )
 
 
 def _parse_presented_certificate(answer: PortScan) -> x509.Certificate:
@@ -288,13 +292,13 @@ def _parse_presented_certificate(answer: PortScan) -> x509.Certificate:
     lambda answer: _parse_presented_certificate(answer).issuer.rfc4514_string()
 )
 def _check_certificate_issuer(at: PortObservation) -> Iterator[str]:
-    if at.port.listener.authority in at.declared.external_roots:
+    if at.port.listener.ca_name in at.declared.external_roots:
         yield from _check_external_ca_chain(at)
         return
-    issuers = at.declared.issuers.get(at.port.listener.authority)
+    issuers = at.declared.issuers.get(at.port.listener.ca_name)
     if not issuers:
         raise InspectionError(
-            f"the certificate of CA {at.port.listener.authority} is not readable on the "
+            f"the certificate of CA {at.port.listener.ca_name} is not readable on the "
             "operator's machine: get the current CA directory from version control"
         )
     leaf = _parse_presented_certificate(at.answer)
@@ -305,7 +309,7 @@ def _check_certificate_issuer(at: PortObservation) -> Iterator[str]:
     else:
         yield f"presents a certificate issued by {leaf.issuer.rfc4514_string()}"
         return
-    if at.port.listener.authority in at.declared.company_roots:
+    if at.port.listener.ca_name in at.declared.company_roots:
         yield from _check_chain_validates(at, "the company's root")
 
 
@@ -314,7 +318,7 @@ def _check_external_ca_chain(at: PortObservation) -> Iterator[str]:
 
     The scanning host validates the chain, because only it sees the intermediate CAs.
     """
-    if not at.declared.external_roots[at.port.listener.authority]:
+    if not at.declared.external_roots[at.port.listener.ca_name]:
         raise InspectionError(
             "external/trusted.pem in the CA directory has no valid root certificate: restore it "
             "from version control, or see `strongbox help external-ca`"
@@ -437,7 +441,7 @@ def _check_login_required(at: PortObservation) -> Iterator[str]:
 def _check_other_ca_rejected(at: PortObservation) -> Iterator[str]:
     other = at.answer.other
     if other and not _was_client_rejected(other, "a certificate from another CA"):
-        yield f"accepts a client certificate from another CA ({other.authority})"
+        yield f"accepts a client certificate from another CA ({other.ca_name})"
 
 
 CHECKS = collect_checks_from_modules(vars())

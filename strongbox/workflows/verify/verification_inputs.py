@@ -222,7 +222,7 @@ def _build_expected_host(
         ],
         metrics=metrics.textfile_directory if metrics else "",
         weaker=weaker_lines,
-        texts=node.evidence.requirements,
+        frameworks=node.evidence.requirements,
         signing=cluster.any_host.evidence.signing,
         installed=context.software_folders,
         switched_off=_find_switched_off_checks(cluster, node, context),

@@ -32,7 +32,7 @@ def upgraded(inventory, tmp_path):
     recorded = Recorded(inventory, tmp_path / "ca")
     spec = recorded.hosts["@fake/kafka1"].stores[EXPORTER].spec
     old = replace(spec, dns_names=("kafka1.fake.test",), addresses=("10.0.5.1",))
-    issuer = recorded.authorities.generations[spec.authority][0]
+    issuer = recorded.authorities.generations[spec.ca_name][0]
     recorded.leaves["@fake/kafka1", EXPORTER] = recorded.keyring.issue_certificate(
         old, issuer, YEAR, NOW
     )

@@ -48,7 +48,7 @@ def test_unlock_waits_for_an_unresponsive_broker_with_a_pending_change(inventory
 
 def test_unlock_serves_the_others_and_names_site_if_a_store_is_lost(inventory, pyinfra):
     _add_replies(inventory, READY | STOPPED)
-    lost = {"broker_probe.probe_broker": answer({"has_data": True, "askable": False})}
+    lost = {"broker_probe.probe_broker": answer({"has_data": True, "is_queryable": False})}
     data = inventory.data("kafka2")
     data["fake_responses"] = NOT_BACK | data["fake_responses"] | lost
     output = ended(pyinfra(inventory, UNLOCK, "-y"), 1, "kafka2 was not waited for", "site")

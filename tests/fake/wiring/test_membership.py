@@ -312,7 +312,9 @@ def test_site_records_the_clusters_id_and_refuses_a_cluster_with_another(
 
 def test_new_hosts_with_the_names_of_another_clusters_revoke_none_of_it(cluster, run):
     _removed(cluster)
-    _report_cluster_id(cluster, "", running=False, enabled=False, has_data=False, askable=False)
+    _report_cluster_id(
+        cluster, "", running=False, enabled=False, has_data=False, is_queryable=False
+    )
     ended(run("site"), 1, _FOREIGN, "Nothing was changed")
 
 

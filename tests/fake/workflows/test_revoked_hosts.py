@@ -89,7 +89,7 @@ class _Cluster(Recorded):
         """Return another certificate like one of the host's, which no keystore has."""
         stores = self.hosts[f"@fake/{host}"].stores
         (spec,) = (it.spec for base, it in stores.items() if base.endswith(suffix))
-        issuer = self.authorities.generations[spec.authority][0]
+        issuer = self.authorities.generations[spec.ca_name][0]
         now = datetime.datetime.now(datetime.UTC)
         return self.keyring.issue_certificate(replace(spec, **changes), issuer, YEAR, now - age)
 
@@ -256,7 +256,7 @@ def test_refusal_records_nothing(cluster, revoke, words, state, reason):
 def test_host_cannot_have_a_missing_or_foreign_certificate_kept(cluster, revoke):
     key = ("@fake/kafka1", _INTERNAL)
     spec, (cas, keyring) = cluster.hosts[key[0]].stores[_INTERNAL].spec, make_cluster(NOW)
-    forged = keyring.issue_certificate(spec, cas.generations[spec.authority][0], YEAR, NOW)
+    forged = keyring.issue_certificate(spec, cas.generations[spec.ca_name][0], YEAR, NOW)
     for leaf in (forged, cluster.leaves["@fake/kafka2", _INTERNAL]):
         cluster.leaves[key] = leaf
         ended(revoke(_RENEWED), 1, "is not its certificate")

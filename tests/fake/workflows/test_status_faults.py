@@ -131,7 +131,7 @@ def test_certificate_from_a_wrong_clock_is_revoked_with_the_printed_command(
     (record,) = issued_client_certs.load_issued_cert_records(hosts.authorities.folder)
     spec = profiles.client(CLUSTER, "demo")
     for hours in (2, 3):
-        issuer, later = hosts.authorities.generations[spec.authority][0], NOW + hours * _HOUR
+        issuer, later = hosts.authorities.generations[spec.ca_name][0], NOW + hours * _HOUR
         leaf = hosts.keyring.issue_certificate(spec, issuer, 2400 * _HOUR, later)
         postdated = replace(record, certificate=leaf.certificate)
         issued_client_certs.keep_as_superseded(hosts.authorities.folder, postdated)
@@ -170,8 +170,8 @@ def test_lost_store_is_the_first_finding_of_a_service_that_is_down(hosts, status
 
     lose("kafka1", "trusted", stores="changed")  # a damaged file
     lose("kafka2", "chain", running=False)
-    lose("kafka3", "trusted", silent=True, askable=False)
-    hosts.differences["zk1"]["service"] = {"stores": "changed", "askable": False}
+    lose("kafka3", "trusted", silent=True, is_queryable=False)
+    hosts.differences["zk1"]["service"] = {"stores": "changed", "is_queryable": False}
     findings = status()
     keystore, truststore = findings[:2]
     assert "kafka cannot start: its keystore" in keystore["problem"]

@@ -149,7 +149,7 @@ def test_new_keystore_is_loaded_once_its_certificate_becomes_valid(
         certificate_profiles.broker_internal(CLUSTER, NAME),
     )
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_cert_issuer(spec.authority, now)
+    issuer = authorities.get_host_cert_issuer(spec.ca_name, now)
     store = build_store_paths(str(tmp_path / "internal"), StoreType.PKCS12)
 
     def write(issued: datetime.datetime) -> str:

@@ -85,4 +85,4 @@ def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
 def test_restored_cluster_is_verified_after_the_audit_reset(cluster):
     cluster.strongbox("run", "verify", "--audit-reset", _HOST, "--audit-reset-reason", "restored")
     cluster.assert_in_step()
-    assert [*cluster.lab.authority_dir.parent.glob("ca-trust/lab/header-backups/*/main.txt")]
+    assert [*cluster.lab.ca_dir.parent.glob("ca-trust/lab/header-backups/*/main.txt")]

@@ -49,7 +49,7 @@ class Bank(Copies):
 
     @property
     def ca_dir(self) -> Path:
-        return self.cluster.lab.authority_dir / "lab"
+        return self.cluster.lab.ca_dir / "lab"
 
     def strongbox(self, *words: str) -> Result:
         done = self.cluster.python("-m", "strongbox", *words, "-i", str(self.inventory))

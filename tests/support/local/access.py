@@ -96,10 +96,10 @@ def stored(
     write_key(
         found,
         keyring.issue_certificate(
-            spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
+            spec, authorities.get_host_cert_issuer(spec.ca_name, now), YEAR, now
         ),
     )
-    write_trust(found, authorities.trusted_certificates(spec.authority, now))
+    write_trust(found, authorities.trusted_certificates(spec.ca_name, now))
     return found
 
 

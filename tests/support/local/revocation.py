@@ -72,7 +72,7 @@ ssl.engine.factory.class=strongbox.{factory}
 
     def issue(self, name, lifetime=YEAR, age=0 * _DAY, profile=profiles.client):
         (cas, keyring), spec = self.cas, profile(CLUSTER, name)
-        issuer = cas.get_host_cert_issuer(spec.authority, _now())
+        issuer = cas.get_host_cert_issuer(spec.ca_name, _now())
         leaf = keyring.issue_certificate(spec, issuer, lifetime, _now() - age)
         serial = f"{leaf.certificate.serial_number:x}"
         (self.folder / serial).write_bytes(encode_pem_keystore(leaf))

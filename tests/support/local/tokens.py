@@ -154,7 +154,7 @@ def started(
             common.model_copy(update={"base_dir": str(folder)}),
             kafka_listeners=listeners,
         ),
-        authorities=lambda _: [provider.root],
+        read_ca_file=lambda _: [provider.root],
     )
     listed = folder / "applications"
     listed.write_bytes(file(node, "applications").content)

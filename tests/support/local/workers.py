@@ -87,7 +87,7 @@ class Worker:
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         return keyring.issue_certificate(
-            spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
+            spec, authorities.get_host_cert_issuer(spec.ca_name, now), YEAR, now
         )
 
     def rest_store(self) -> None:

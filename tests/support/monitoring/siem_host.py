@@ -44,7 +44,7 @@ def received(cluster: Cluster, folder: Path) -> Iterator[Siem]:
         stdin=Path(siem.__file__).read_text(),
     )
     authority = folder / "cluster.pem"
-    found = cluster.lab.authority_dir.glob("*/cluster-g*[0-9].crt")
+    found = cluster.lab.ca_dir.glob("*/cluster-g*[0-9].crt")
     authority.write_text("".join(file.read_text() for file in found))
     name = next(host["fqdn"] for host in cluster.info["hosts"] if host["name"] == receiver)
     search = [sys.executable, "-m", "lab", "--name", cluster.lab.name, "ssh", receiver]

@@ -56,7 +56,7 @@ def serials(cluster: Cluster) -> dict[str, str]:
 
 def generations(cluster: Cluster) -> dict[CaName, int]:
     """Return the newest generation of each CA."""
-    cas = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    cas = cluster_cas.load_cluster_cas(cluster.lab.ca_dir, "lab")
     return {name: found[-1].generation for name, found in cas.generations.items()}
 
 

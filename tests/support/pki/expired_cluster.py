@@ -24,7 +24,7 @@ def assert_recovers_from_expiry(cluster: Cluster, with_cas: bool) -> None:
     then = now - datetime.timedelta(days=60)
     serves(cluster, "rotation")
     passphrase = Passphrase(cluster.lab.passphrase.read_text().strip())
-    loaded = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    loaded = cluster_cas.load_cluster_cas(cluster.lab.ca_dir, "lab")
     issuers: dict[CaName, tuple[cluster_cas.CertificateAuthority, PrivateKey]] = {}
     ring = CaKeyring(lambda: passphrase)
     anchor = trust_anchor.locate_anchor(loaded.folder, None) / trust_anchor.MAIN_FILE
@@ -38,7 +38,7 @@ def assert_recovers_from_expiry(cluster: Cluster, with_cas: bool) -> None:
         digests = map(keystores.certificate_fingerprint, (current.certificate, begun))
         anchor.write_text(anchor.read_text().replace(*digests))
         issuers[name] = current, ring.get_private_key(current)
-    loaded = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    loaded = cluster_cas.load_cluster_cas(cluster.lab.ca_dir, "lab")
     # First, as a controlled shutdown would wait minutes for a quorum that rejects the broker.
     cluster.everywhere("systemctl stop kafka", cluster.brokers)
     month = datetime.timedelta(days=30)
@@ -70,9 +70,9 @@ def assert_recovers_from_expiry(cluster: Cluster, with_cas: bool) -> None:
         exporter = f"{cluster.service(host)}/exporter/exporter"
         specs[exporter] = certificate_profiles.node_exporter_cert_spec("lab", name)
         for store, spec in specs.items():
-            item = loaded.generations[spec.authority][-1]
+            item = loaded.generations[spec.ca_name][-1]
             made: IssuedLeaf = certificate_profiles.issue_leaf_certificate(
-                spec, item.certificate, issuers[spec.authority][1], month, then
+                spec, item.certificate, issuers[spec.ca_name][1], month, then
             )
             base = f"/srv/strongbox/{store}"
             _write(cluster, host, f"{base}.pem", keystores.encode_pem_keystore(made))

@@ -15,7 +15,7 @@ def answered(api, *fields, delay_ms=0):
     :param delay_ms: the first field, which is the throttle time or, in some APIs, an error code.
     """
     return bytes(4 + api.flexible) + encode_value(
-        parse_schema(api.tells), (delay_ms, *fields), api.flexible
+        parse_schema(api.response_schema), (delay_ms, *fields), api.flexible
     )
 
 

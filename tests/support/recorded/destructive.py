@@ -91,7 +91,7 @@ expiry_recovery.replace_expired_cas_and_stores(hosts)
 _UNREGISTER = """\
 executor.admin_client.fetch_registered_brokers = lambda _: {1, 2, 3}
 executor.retry_broker_request = lambda request: request()
-wanted = moves.DesiredPlacement({3: "kafka3"}, off=[3])
+wanted = moves.DesiredPlacement({3: "kafka3"}, draining=[3])
 moves.unregister_removed_brokers(wanted, build_broker_connections(cluster))
 """
 _INSTALL_AUDIT = """\
@@ -313,7 +313,7 @@ class DestructiveSite(Site):
         hosts.seal_keys()
         hosts.list_cas()
         for host, base in hosts.leaves:
-            if hosts.hosts[host].stores[base].spec.authority is CaName.CLIENTS:
+            if hosts.hosts[host].stores[base].spec.ca_name is CaName.CLIENTS:
                 hosts.issue(host, base, age=age)
         hosts.record()
 

@@ -89,7 +89,7 @@ class Recorded:
 
     def leaf(self, host, base, lasts, age):
         spec = self.hosts[host].stores[base].spec
-        issuer = self.authorities.generations[spec.authority][0]
+        issuer = self.authorities.generations[spec.ca_name][0]
         return self.keyring.issue_certificate(spec, issuer, lasts, NOW - age)
 
     def issue(self, host, base, lasts=YEAR, age=datetime.timedelta(0)):
@@ -102,7 +102,7 @@ class Recorded:
     def give(self, name, lasts=YEAR, admin=False):
         """Issue a client certificate, and add it to the list of issued certificates."""
         spec = (operator if admin else client)(CLUSTER, name)
-        issuer = self.authorities.generations[spec.authority][0]
+        issuer = self.authorities.generations[spec.ca_name][0]
         made = self.keyring.issue_certificate(
             spec, issuer, lasts, NOW - datetime.timedelta(minutes=1)
         )
@@ -127,7 +127,7 @@ class Recorded:
             if made is None:
                 there[base] = StoreReport()
                 continue
-            cas = self.authorities.generations[of.spec.authority]
+            cas = self.authorities.generations[of.spec.ca_name]
             trusted = "".join(_pem(item.certificate) for item in cas)
             paths = keystores.build_store_paths(base, keystores.StoreType.PEM)
             files |= dict.fromkeys((paths.keystore, paths.truststore), own)

@@ -44,7 +44,7 @@ class Replaced(Recorded):
                     (self.leaves[host, base].certificate,),
                     private_keys.spki_sha256(self.leaves[host, base].key),
                     True,
-                    tuple(item.certificate for item in generations[of.spec.authority]),
+                    tuple(item.certificate for item in generations[of.spec.ca_name]),
                 )
                 for base, of in self.hosts[host].stores.items()
             },

@@ -43,7 +43,7 @@ def _now():
 
 
 def _cas(cluster):
-    cas = load_cluster_cas(cluster.lab.authority_dir, "lab").all_generations()
+    cas = load_cluster_cas(cluster.lab.ca_dir, "lab").all_generations()
     return [ca for ca in cas if ca.stage is not RotationStage.RETIRED]
 
 
@@ -162,7 +162,7 @@ def assert_siblings_are_refused(cluster):
             own = build_ca_certificate("lab", ca.name, ca.generation, key, 2, _now())
             request = ca_chain.build_ca_request(own, key, constraints).public_bytes(Encoding.PEM)
             chain = _sign(bao, request.decode(), "48h")
-            for spec in (it for it in specs if it.authority is ca.name):
+            for spec in (it for it in specs if it.ca_name is ca.name):
                 leaf = profiles.issue_leaf_certificate(
                     spec, chain[0], key, datetime.timedelta(1), _now()
                 )

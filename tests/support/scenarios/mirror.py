@@ -85,9 +85,9 @@ def create_standby(cluster):
     cas = cluster_cas.load_cluster_cas(folder / "ca", "standby")
     spec = certificate_profiles.broker_client_listener("standby", _HOST, [GATEWAY])
     leaf = cluster_cas.CaKeyring(lambda: Passphrase(passphrase)).issue_certificate(
-        spec, cas.get_host_cert_issuer(spec.authority, now), datetime.timedelta(1), now
+        spec, cas.get_host_cert_issuer(spec.ca_name, now), datetime.timedelta(1), now
     )
-    trusted = cas.trusted_certificates(spec.authority, now)
+    trusted = cas.trusted_certificates(spec.ca_name, now)
     (folder / "keystore.pem").write_bytes(keystores.encode_pem_keystore(leaf))
     (folder / "truststore.pem").write_bytes(keystores.encode_pem_certificates(trusted))
     with cluster.lab.etc_hosts.open("a") as names:

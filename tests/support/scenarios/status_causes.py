@@ -87,8 +87,8 @@ def _replace_certificate(cluster, lifetime, age):
     now = datetime.datetime.now(datetime.UTC)
     address = cluster.address("kafka1")
     spec = certificate_profiles.broker_internal("lab", "kafka1.lab.test", [address])
-    cas = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
-    issuer = cas.get_host_cert_issuer(spec.authority, now)
+    cas = cluster_cas.load_cluster_cas(cluster.lab.ca_dir, "lab")
+    issuer = cas.get_host_cert_issuer(spec.ca_name, now)
     ring = cluster_cas.CaKeyring(lambda: Passphrase(cluster.lab.passphrase.read_text().strip()))
     leaf = certificate_profiles.issue_leaf_certificate(
         spec, issuer.certificate, ring.get_private_key(issuer), lifetime, now - age
@@ -176,7 +176,7 @@ def revoke_without_a_host(cluster):
 
 
 def _locate_revocations(cluster):
-    return locate_revoked_certificates(cluster.lab.authority_dir.parent / "ca-trust/lab")
+    return locate_revoked_certificates(cluster.lab.ca_dir.parent / "ca-trust/lab")
 
 
 def damage_revocations(cluster):

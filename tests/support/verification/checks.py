@@ -65,7 +65,7 @@ def seen():
             {"protocol": "tcp", "address": "::", "port": 9093, "user": "kafka"},
             {"protocol": "tcp", "address": "127.0.0.1", "port": 25, "user": "root"},
         ],
-        "guard": {"status": 0, "said": ""},
+        "guard": {"status": 0, "message": ""},
         "versions": {"system": "Debian", "kernel": "6.1", "kafka": "3.9.2", "zookeeper": "3.8.6"},
     }  # fmt: skip
 

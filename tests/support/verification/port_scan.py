@@ -27,7 +27,7 @@ def identities(tmp_path_factory):
         ("clients", certificate_profiles.client(CLUSTER, "app")),
         ("zookeeper", certificate_profiles.zookeeper_client_cert_spec(CLUSTER)),
     ):
-        issuer = authorities.get_host_cert_issuer(spec.authority, now)
+        issuer = authorities.get_host_cert_issuer(spec.ca_name, now)
         path = folder / f"{name}.pem"
         path.write_bytes(encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now)))
         made[name] = str(path)

@@ -21,7 +21,7 @@ LISTENER = Listener(9093, "kafka", "cluster")
 
 
 def certificate(spec, now=NOW):
-    issuer = AUTHORITIES.get_host_cert_issuer(spec.authority, NOW)
+    issuer = AUTHORITIES.get_host_cert_issuer(spec.ca_name, NOW)
     made = certificate_profiles.issue_leaf_certificate(
         spec, issuer.certificate, KEYRING.get_private_key(issuer), YEAR, now
     ).certificate
@@ -37,7 +37,7 @@ def answer():
         "met": {"version": "TLSv1.3", "cipher": "TLS_AES_256_GCM_SHA384", "certificate": RIGHT}
         | REFUSED,
         "plain": {"let_in": False, "why": "closed"},
-        "sent_hellos": True, "old": "", "weak": "", "other": {"authority": "zookeeper"} | REFUSED,
+        "sent_hellos": True, "old": "", "weak": "", "other": {"ca_name": "zookeeper"} | REFUSED,
     }  # fmt: skip
 
 

@@ -47,7 +47,7 @@ SERVERS = [
 
 def _issue(spec):
     """Return a keystore in PEM, with the stored chain appended."""
-    ca = load(CA).get_generation(spec.authority, 1)
+    ca = load(CA).get_generation(spec.ca_name, 1)
     leaf = directory_of(CA).keyring.issue_certificate(spec, ca, DAY, NOW.now(NOW.tzinfo))
     return keystores.encode_pem_keystore(leaf) + pem(*ca.chain[:-1])
 

@@ -102,7 +102,7 @@ def test_check_is_unknown_without_keys_and_skips_kinds_without_a_cryptoperiod():
     assert judged([]).outcome is CheckOutcome.UNKNOWN
     assert judged([KEY], {"ca": 9}).evidence == ("evidence_cryptoperiod_days has no 'machine'",)
     gap = AssetListing((replace(KEY, created=today_utc()),), ("a header is unreadable",))
-    assert check_key_ages(gap, Cryptoperiods(EVERY_KIND), {}, today_utc()).unclear == [*gap.gaps]
+    assert check_key_ages(gap, Cryptoperiods(EVERY_KIND), {}, today_utc()).unknown == [*gap.gaps]
 
 
 @pytest.mark.parametrize(("limit", "due_at"), [(365, 335), (40, 30)])
@@ -269,7 +269,7 @@ def test_client_key_age_is_checked_and_a_forged_certificate_makes_it_unknown(sit
     authorities = cluster_cas.load_cluster_cas("ca", "payments")
     (issued,) = issued_client_certs.load_issued_cert_records(authorities.folder)
     spec = certificate_profiles.client("payments", "billing")
-    ca = authorities.generations[spec.authority][0]
+    ca = authorities.generations[spec.ca_name][0]
 
     def record(key):
         issuer = ca_lifecycle.build_ca_certificate("payments", ca.name, 1, key, 3650, THEN)

@@ -43,9 +43,13 @@ from tests.support.engine.fact_cache import question as in_shell
 PACKAGE = Path(strongbox.__file__).parent
 PROGRAMS = sorted(path for path in PACKAGE.rglob("host/*.py") if not path.name.startswith("_"))
 KEY = "vm.max_map_count"
-KERNEL = make_probe_query(probe_kernel_state, [KEY], [], blank=KernelState({KEY: "?"}))
-LOOSE = make_probe_query(find_wrong_permission_files, [["/etc/passwd", "-perm", "/222"]], blank=[])
-BROKEN = make_probe_query(probe_kernel_state, ["net.ipv4.route.flush"], [], blank=KernelState({}))
+KERNEL = make_probe_query(probe_kernel_state, [KEY], [], on_new_host=KernelState({KEY: "?"}))
+LOOSE = make_probe_query(
+    find_wrong_permission_files, [["/etc/passwd", "-perm", "/222"]], on_new_host=[]
+)
+BROKEN = make_probe_query(
+    probe_kernel_state, ["net.ipv4.route.flush"], [], on_new_host=KernelState({})
+)
 SHELL = in_shell("echo from a shell")
 
 
@@ -72,7 +76,7 @@ def test_probe_returns_the_same_result_as_a_direct_call(here):
 def test_probe_arguments_may_exceed_the_128_kib_command_line_limit(here):
     """Linux limits an argument to 128 KiB, and sudo receives the whole command as one argument."""
     asked = make_probe_query(
-        probe_properties_file, "/none", ["x" * 200_000], blank={"no": "answer"}
+        probe_properties_file, "/none", ["x" * 200_000], on_new_host={"no": "answer"}
     )
     assert query_uncached(asked, "@local") == {}
 

@@ -59,4 +59,6 @@ def test_accepted_risk_matches_its_setting_through_its_last_day(tmp_path):
     assert {*map(parse_setting_name, choices)} == {"volumes_unencrypted", ONE_REPLICA}
     # A report reads the reasons from a single host, which may not be a broker.
     assert expected["controller"].accepted[ONE_REPLICA]["reason"] == "a trial"
-    assert verification_inputs.check_accepted_risks.judge((declared.nodes["kafka1"], choices)).wrong
+    assert verification_inputs.check_accepted_risks.judge(
+        (declared.nodes["kafka1"], choices)
+    ).findings

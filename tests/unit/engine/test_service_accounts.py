@@ -69,7 +69,7 @@ def assert_fit(host):
     assert host.absent() == ()
     assert explain_refusals(account) == explain_warnings(account) == []
     result = check_accounts([account], "other")
-    assert not result.wrong and result.seen
+    assert not result.findings and result.evidence
 
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="useradd needs root")
@@ -81,7 +81,7 @@ def test_a_missing_user_is_created_with_or_without_an_existing_group(host, group
     account = host.has(group=group)
     assert host.absent() == ("kafka",)
     assert explain_refusals(account) == []
-    assert "the user kafka does not exist" in check_accounts([account], "kafka").wrong[0]
+    assert "the user kafka does not exist" in check_accounts([account], "kafka").findings[0]
     host.run(*create_account_command(account))
     assert_fit(host)
 
@@ -131,7 +131,7 @@ def test_service_account_with_a_login_shell_or_shared_access_is_a_warning_and_a_
     assert explain_refusals(account) == []
     (warning,) = explain_warnings(account)
     assert reason in warning
-    assert check_accounts([account], "other").wrong == [warning]
+    assert check_accounts([account], "other").findings == [warning]
 
 
 @needs_root

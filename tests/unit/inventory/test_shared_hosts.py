@@ -104,7 +104,7 @@ def test_single_host_may_restart_unchecked_but_topics_that_need_more_replicas_ar
 
 
 def test_move_min_replicas_above_the_remaining_broker_count_is_refused(tmp_path):
-    assert reassignment_placement(declare_shared(tmp_path, move_min_replicas=3)).least == 3
+    assert reassignment_placement(declare_shared(tmp_path, move_min_replicas=3)).min_replicas == 3
     with pytest.raises(OperationError, match="only 2 brokers"):
         reassignment_placement(declare_shared(tmp_path, move_min_replicas=3, move_off="node1"))
 

@@ -23,7 +23,7 @@ MINUTE = datetime.timedelta(minutes=1)
 
 
 def issue(spec, now=NOW, lifetime=YEAR):
-    item, key = ISSUERS[spec.authority]
+    item, key = ISSUERS[spec.ca_name]
     return certificate_profiles.issue_leaf_certificate(spec, item.certificate, key, lifetime, now)
 
 
@@ -74,8 +74,8 @@ SPECS = [
 def test_each_profile_has_the_expected_ca_subject_usages_and_sans(spec, identity, usages, names):
     authority, subject = identity
     certificate = issue(spec).certificate
-    assert spec.authority == authority
-    certificate.verify_directly_issued_by(ISSUERS[spec.authority][0].certificate)
+    assert spec.ca_name == authority
+    certificate.verify_directly_issued_by(ISSUERS[spec.ca_name][0].certificate)
     assert certificate.subject.rfc4514_string() == subject
     extensions = certificate.extensions
     assert set(extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == usages

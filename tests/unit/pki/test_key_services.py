@@ -65,21 +65,24 @@ def test_key_service_ca_issues_without_a_key_file_in_the_directory(tmp_path, ser
     ca.as_format_5().prove()
     assert not list(ca.folder.glob("*.age"))
     found = ca.check()
-    assert not (found.wrong or found.unclear or found.off)
-    assert f"in {ca.service} cannot be exported" in str(found.seen)
+    assert not (found.findings or found.unknown or found.exemptions)
+    assert f"in {ca.service} cannot be exported" in str(found.evidence)
 
 
 def test_ca_key_rotates_from_a_file_through_hsm_vault_and_kms_back_to_a_file(
     tmp_path, hsm, transit, aws
 ):
     ca = Ca(tmp_path, None).init()
-    assert "files that the CA passphrase decrypts" in ca.check().off[0] and not ca.check().seen
+    assert (
+        "files that the CA passphrase decrypts" in ca.check().exemptions[0]
+        and not ca.check().evidence
+    )
     with refused("set tls_ca_old_key_files"):
         Ca(tmp_path, hsm).announce()
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
-    assert "can be exported with the passphrase: rotate this CA" in ca.check().wrong[0]
+    assert "can be exported with the passphrase: rotate this CA" in ca.check().findings[0]
     ca.rotate()
-    assert "key of a retired CA: remove it" in ca.check().wrong[0]
+    assert "key of a retired CA: remove it" in ca.check().findings[0]
     for old, new in ((hsm, transit), (transit, aws), (aws, None)):
         with refused("add it to tls_ca_old_key_services"):
             Ca(tmp_path, new).announce()
@@ -166,7 +169,7 @@ def test_unreachable_key_service_leaves_the_ca_directory_unchanged(
     with refused("PKCS#11 token|transit engine|AWS KMS"):
         ca.announce()
     assert snapshot(ca.folder) == before
-    assert ca.check().unclear and not ca.check().seen
+    assert ca.check().unknown and not ca.check().evidence
 
 
 @EVERYWHERE
@@ -217,7 +220,7 @@ def test_rotated_vault_key_still_signs_and_unsafe_config_changes_are_reported(
     bao.call(f"{key}/rotate")
     ca.issue()
     bao.call(f"{key}/config", exportable=True, min_encryption_version=2)
-    assert "is exportable" in ca.check().wrong[0]
+    assert "is exportable" in ca.check().findings[0]
     with refused("min_encryption_version"):
         ca.issue()
 
@@ -228,7 +231,7 @@ def test_ca_whose_key_was_deleted_is_rotated_only_if_the_key_is_declared_lost(
     ca = Ca(tmp_path, transit).init()
     old = ca.current
     vault.as_printed(bao, ca.service.destroy_command(old.reference.name), tmp_path)
-    assert "in no declared key service" in ca.check().wrong[0]
+    assert "in no declared key service" in ca.check().findings[0]
     with refused("has no key"):
         ca.announce()
     options = {"lost": [old.id]}
@@ -363,7 +366,7 @@ def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
     )
     with refused("has several keys named"):
         ca.issue()
-    assert ca.check().seen.count == 1  # the session still works
+    assert ca.check().evidence.count == 1  # the session still works
 
 
 @pytest.mark.parametrize(
@@ -405,7 +408,7 @@ def test_printed_vault_policies_grant_exactly_the_needed_permissions(tmp_path, t
     before = snapshot(creator.folder)
     allowed("sign").issue()
     found = allowed("read").check()
-    assert found.seen.count == 2 and not (found.wrong or found.unclear)
+    assert found.evidence.count == 2 and not (found.findings or found.unknown)
     key = creator.current.reference.name
     for denied in (
         allowed("sign").announce,

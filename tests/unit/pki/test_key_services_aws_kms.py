@@ -106,11 +106,11 @@ def test_kms_key_left_without_an_alias_by_a_killed_init_is_reported_and_not_reus
 def test_keys_that_cannot_sign_are_findings(ca, client):
     key = key_id(client, ca.init())
     client.disable_key(KeyId=key)
-    assert ca.check().wrong[0].endswith("is disabled: enable it")
+    assert ca.check().findings[0].endswith("is disabled: enable it")
     client.schedule_key_deletion(KeyId=key)
-    assert ca.check().wrong[0].endswith("is pending deletion: cancel that, and enable it")
+    assert ca.check().findings[0].endswith("is pending deletion: cancel that, and enable it")
     client.delete_alias(AliasName=f"alias/{ca.current.reference.name}")
-    assert "is in no declared key service" in ca.check().wrong[0]
+    assert "is in no declared key service" in ca.check().findings[0]
     with refused("has no key"):
         ca.issue()
 

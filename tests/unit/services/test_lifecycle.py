@@ -149,7 +149,7 @@ def test_only_a_service_that_cannot_report_its_keystores_is_restarted_for_them(r
         replace(CURRENT, stores="new"),
         {"reloads_keystores": renews},
         stores_change=True,
-        differs=lambda *_: differences.pop(0),
+        find_mismatch=lambda *_: differences.pop(0),
     )
     expected = [] if renews else ["health check", "restart"]
     assert [event for event in events if event in ("health check", "restart")] == expected

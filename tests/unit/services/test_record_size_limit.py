@@ -61,7 +61,7 @@ def test_kafka_3_and_4_get_the_same_record_size_limit(tmp_path, release, config,
         assert properties(node)[PROPERTY] == str(limit)
         assert KAFKA_3_OPTION not in unit
     assert parse_record_limit(file(node, "server.properties").content.decode() + unit) == limit
-    assert node.faults == []
+    assert node.cluster_warnings == []
 
 
 def test_per_topic_record_size_limit_is_refused_on_kafka_3(tmp_path):
@@ -78,10 +78,10 @@ def test_per_topic_record_size_limit_is_refused_on_kafka_3(tmp_path):
     ],
 )
 def test_record_size_limit_too_large_for_the_heap_gives_a_cve_warning(tmp_path, settings, owner):
-    (line,) = broker(tmp_path, "4.4", **settings).faults
+    (line,) = broker(tmp_path, "4.4", **settings).cluster_warnings
     assert line.startswith(f"{owner} has CVE-2026-114349")
     assert line.endswith("at most 59652323 (it is 104857600), or raise kafka_heap")
-    assert broker(tmp_path, "4.4", kafka_heap="2g", **settings).faults == []
+    assert broker(tmp_path, "4.4", kafka_heap="2g", **settings).cluster_warnings == []
 
 
 @pytest.mark.parametrize(

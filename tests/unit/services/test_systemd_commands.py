@@ -120,7 +120,7 @@ def test_service_state_has_running_enabled_and_the_keystore_digest(tmp_path, mon
     )
     monkeypatch.setattr(service_state, "NEARLY_FULL", 0)
     seen = read_common_service_state("kafka", [str(tmp_path), "/none"], stores)
-    assert (seen["running"], seen["enabled"], seen["askable"]) == (True, True, True)
+    assert (seen["running"], seen["enabled"], seen["is_queryable"]) == (True, True, True)
     assert seen["stores"] == as_in_units.strip()
     assert seen["started_with"] == {"config": "1" * 64, "stores": "2" * 64}
     used = subprocess.check_output(["df", "--output=pcent,target", tmp_path], text=True).split()
@@ -128,9 +128,9 @@ def test_service_state_has_running_enabled_and_the_keystore_digest(tmp_path, mon
     (run / "stores").write_text(f"renewed {'3' * 64}\n")
     Path(stores[0]).write_text("")
     seen = read_common_service_state("kafka", [], stores)
-    assert (seen["started_with"]["renewed"], seen["askable"]) == ("3" * 64, False)
+    assert (seen["started_with"]["renewed"], seen["is_queryable"]) == ("3" * 64, False)
     Path(stores[0]).unlink()
-    assert not read_common_service_state("kafka", [], stores)["askable"]
+    assert not read_common_service_state("kafka", [], stores)["is_queryable"]
 
 
 def test_runtime_file_that_is_not_a_regular_file_reads_as_empty(tmp_path, monkeypatch):

@@ -171,7 +171,7 @@ def test_external_forwarder_certificate_that_is_valid_for_a_cluster_host_is_repo
     )  # fmt: skip
     claims = list_role_checks(get_host_context(declared, "kafka1"))
     (claim,) = (item for item in claims if item.check.id == "audit.identity")
-    found = claim.evaluate().wrong
+    found = claim.evaluate().findings
     assert f"certificate for {reported}, so" in found[0] if reported else not found
 
 

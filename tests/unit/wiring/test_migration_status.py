@@ -34,7 +34,7 @@ def test_a_migration_with_an_unknown_kafka_version_is_warned_of(tmp_path, name, 
         ("zookeepers", "controllers", "brokers"),
         kafka_archive=f"https://mirror.example/{name}.tgz",
     )
-    lines = get_host_context(cluster, "brokers1").broker.faults
+    lines = get_host_context(cluster, "brokers1").broker.cluster_warnings
     assert sum("may lose metadata" in line for line in lines) == warnings
 
 
@@ -114,4 +114,4 @@ def test_undeclared_keystore_on_a_host_is_a_finding(declared, monkeypatch):
         for item in build_expected_hosts(declared)["brokers1"].role_checks
         if item.check is checks.check_certificates.check
     )
-    assert asked.evaluate().wrong == ["tls/partners: no declared service uses it"]
+    assert asked.evaluate().findings == ["tls/partners: no declared service uses it"]

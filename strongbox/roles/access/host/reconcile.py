@@ -170,7 +170,7 @@ def fetch_access_state(topics: Sequence[str], ask: Transport) -> ObservedAccess:
     for item in sorted(metadata.partitions, key=lambda item: item.number):
         if item.topic not in INTERNAL:
             replicas.setdefault(item.topic, []).append(item.replicas)
-    existing = {name: ExistingTopic(copies) for name, copies in replicas.items()}
+    existing = {name: ExistingTopic(replica_ids) for name, replica_ids in replicas.items()}
     configs = fetch_topic_configs(ask, [name for name in topics if name in existing])
     for name in (existing.keys() & topics) - configs.keys():  # deleted meanwhile
         del existing[name]
@@ -238,7 +238,7 @@ def build_change_requests(
 
 
 def send_changes(
-    question: ServerConnection,
+    connection: ServerConnection,
     found: ObservedAccess,
     changes: AccessChanges,
     dry: bool,
@@ -258,7 +258,7 @@ def send_changes(
         )
     refused: list[RefusedChange] = []
     delay_s = 0.0
-    with make_server_connect_function(question)(found.controller) as ask:
+    with make_server_connect_function(connection)(found.controller) as ask:
         for step in build_change_requests(found, changes, dry):
             if not Path("/proc", holder).exists():
                 raise CallError(
@@ -417,7 +417,7 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
 
 
 def reconcile_access(
-    question: ServerConnection,
+    connection: ServerConnection,
     wanted: DesiredAccess,
     holder: str = "",
     approved: Sequence[str] | None = None,
@@ -436,17 +436,17 @@ def reconcile_access(
     while True:
         problem: Exception
         try:
-            current = query_any_server(question, partial(fetch_access_state, [*wanted.topics]))
+            current = query_any_server(connection, partial(fetch_access_state, [*wanted.topics]))
             changes = plan_access_changes(current, wanted)
             if not changes:
                 break
             if approved is not None:
                 # One line has several ACLs, and would differ once some of them are deleted.
                 unchecked = replace(changes, old_acls=[*{*changes.old_acls} - approved_acls])
-                _require_approval(question, unchecked, current, approved)
+                _require_approval(connection, unchecked, current, approved)
                 approved_acls.update(changes.old_acls)
             busy_s = max(busy_s, _estimate_creation_s(current, changes))
-            refused, delay_s = send_changes(question, current, changes, False, holder)
+            refused, delay_s = send_changes(connection, current, changes, False, holder)
             if lines := non_retriable_error_messages(refused):
                 raise CallError("\n".join(lines))
             if any(item.code == _TOO_FAST for item in refused):
@@ -467,7 +467,7 @@ def reconcile_access(
             raise problem
         time.sleep(_BUSY_PAUSE_S if busy_s else _PAUSE_S)
     if busy_s:
-        _wait_for_busy_brokers(question, wanted, busy_s)
+        _wait_for_busy_brokers(connection, wanted, busy_s)
 
 
 def _require_approval(

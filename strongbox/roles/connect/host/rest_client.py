@@ -55,6 +55,6 @@ class ConnectRestClient:
             return response.status, text.strip()
 
 
-def extract_rest_error_message(said: object) -> str:
+def extract_rest_error_message(message: object) -> str:
     """Return the ``message`` field of a Connect REST response; empty if it has none."""
-    return str(said.get("message") or "") if isinstance(said, dict) else ""
+    return str(message.get("message") or "") if isinstance(message, dict) else ""

@@ -38,7 +38,7 @@ def probe_worker(
     unit_fields = read_common_service_state(unit, [data], stores)
     is_unhealthy = bool(
         unit_fields["running"]
-        and unit_fields["askable"]
+        and unit_fields["is_queryable"]
         and find_unhealthy_workers([own], identity)
     )
     text = "\n".join(read_file_lines(configuration)) if configuration else ""

@@ -50,9 +50,9 @@ class ConnectRestError(Exception):
 class RetryingRestClient:
     """Sends requests to the Connect REST API, with retries and failover to other workers."""
 
-    def __init__(self, question: WorkerConnection) -> None:
-        self.question = question
-        store = question.store
+    def __init__(self, connection: WorkerConnection) -> None:
+        self.connection = connection
+        store = connection.store
         self._caller = ConnectRestClient(f"{store}.p12", f"{store}-trust.p12", f"{store}.password")
 
     def request_once(
@@ -80,7 +80,7 @@ class RetryingRestClient:
 
         Any worker can answer for the cluster, so the next one is tried if the local one is down.
         """
-        servers = cycle(dict.fromkeys([self.question.at, *self.question.workers]))
+        servers = cycle(dict.fromkeys([self.connection.at, *self.connection.workers]))
         server = next(servers)
         for _ in poll(_REBALANCE_S, _PAUSE_S):
             try:
@@ -101,7 +101,7 @@ class RetryingRestClient:
     def reachable_workers(self) -> set[str]:
         """Return the workers that respond, as ``host:port``, which is also Connect's worker ID."""
         reachable = set()
-        for worker in self.question.workers:
+        for worker in self.connection.workers:
             try:
                 self.request_once(worker, "GET", "/", within_s=_LIVES_S)
                 reachable.add(worker)

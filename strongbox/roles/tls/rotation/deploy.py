@@ -210,7 +210,7 @@ def _describe_unrenewable_stores(
         change = describe_change_beyond_renewal(decision) if is_folder_outdated() else ""
         if spec.subject.rfc4514_string() in removed:
             change = "it was revoked"
-        if change and spec.authority is CaName.CLIENTS:
+        if change and spec.ca_name is CaName.CLIENTS:
             found[name, base] = f"{name}: {base}: {change}: {_PULL}"
     return found if found and rotation.service(name).has_current_keystores else {}
 
@@ -310,7 +310,7 @@ def _build_and_print_plan(rotation: RotationHosts) -> RotationPlan:
     """Check the rotation's preconditions, forecast and print its steps, and open the CA keys that
     it needs.
     """
-    authorities, issued = load_rotation_participants(rotation)
+    cas, issued = load_rotation_participants(rotation)
     observed = {
         name: get_cached_keystore_plan(item).observed.stores
         for name, item in rotation.hosts.items()
@@ -323,24 +323,24 @@ def _build_and_print_plan(rotation: RotationHosts) -> RotationPlan:
     if rotation.absent and _is_rotating_any_ca(rotation):
         _check_ca_rotation_can_skip_hosts(rotation)
     decisions = _decide_for_each_store(rotation)
-    announces = frozenset(_select_cas_to_rotate(rotation, authorities))
+    announces = frozenset(_select_cas_to_rotate(rotation, cas))
     confirmed = rotation.settings.siem_trusts
-    _validate_siem_trusted_ca_exists(confirmed, authorities)
+    _validate_siem_trusted_ca_exists(confirmed, cas)
     uses = [
         use
         for certificates in rotation.hosts.values()
         for use in get_cached_keystore_plan(certificates).observed.uses
     ]
     ca_states = build_ca_rotation_states(
-        authorities, rotation.hosts, observed, issued, get_renewal_reference_time(), confirmed, uses
+        cas, rotation.hosts, observed, issued, get_renewal_reference_time(), confirmed, uses
     )
     forecasts = _forecast_each_ca(ca_states, decisions, announces)
     plan_table.print_rotation_plan(
-        decisions, authorities, announces, forecasts, rotation.settings.recent_certs_skipped_note
+        decisions, cas, announces, forecasts, rotation.settings.recent_certs_skipped_note
     )
     operations._announce_unused_cas(list_unused_ca_generations(rotation))
     _warn_of_retirements(forecasts)
-    _open_ca_keys(rotation, authorities, announces, forecasts)
+    _open_ca_keys(rotation, cas, announces, forecasts)
     return _list_changed_hosts(rotation, decisions, announces, forecasts)
 
 
@@ -405,7 +405,7 @@ def _forecast_each_ca(
 
 def _open_ca_keys(
     rotation: RotationHosts,
-    authorities: ClusterCas,
+    cas: ClusterCas,
     announces: frozenset[CaName],
     forecasts: Mapping[CaName, CaRotationForecast],
 ) -> None:
@@ -415,7 +415,7 @@ def _open_ca_keys(
         for name, item in forecasts.items()
         if item.steps[RotationStep.ISSUE] and not rotation.first.settings.uses_external_ca(name)
     }
-    lost = _collect_lost_ca_key_ids(rotation, authorities)
+    lost = _collect_lost_ca_key_ids(rotation, cas)
     preload_ca_private_keys(rotation.first, announces | issuing, lost=lost)
 
 
@@ -451,13 +451,11 @@ def _list_changed_hosts(
     )
 
 
-def _collect_lost_ca_key_ids(rotation: RotationHosts, authorities: ClusterCas) -> set[str]:
+def _collect_lost_ca_key_ids(rotation: RotationHosts, cas: ClusterCas) -> set[str]:
     """Return the IDs of the CA generations, such as ``cluster-g2``, whose private keys the operator
     has declared lost, now or earlier.
     """
-    known_ids = [
-        item.id for item in authorities.all_generations() if item.name in rotation.settings.ca
-    ]
+    known_ids = [item.id for item in cas.all_generations() if item.name in rotation.settings.ca]
     if unknown := [item for item in rotation.settings.lost_keys if item not in known_ids]:
         raise CertificateError(
             f"rotate_lost_keys: {unknown[0]} is not among the CAs that this run rotates: choose "
@@ -470,13 +468,11 @@ def _postpone_lost_key_renewals(rotation: RotationHosts, found: HostStorePlan) -
     """Return the host's keystore plan without renewals from a CA whose private key is lost. The
     replacement CA issues them later.
     """
-    authorities = load_cas_and_clients(rotation)[0]
-    lost = _collect_lost_ca_key_ids(rotation, authorities)
+    cas = load_cas_and_clients(rotation)[0]
+    lost = _collect_lost_ca_key_ids(rotation, cas)
 
     def postpone_if_lost(item: StoreDecision) -> StoreDecision:
-        issuer = authorities.get_newest_at_rotation_stage(
-            item.desired.spec.authority, RotationStage.ISSUING
-        )
+        issuer = cas.get_newest_at_rotation_stage(item.desired.spec.ca_name, RotationStage.ISSUING)
         return (
             replace(item, issue=False) if issuer.id in lost and not item.desired.external else item
         )
@@ -487,11 +483,11 @@ def _postpone_lost_key_renewals(rotation: RotationHosts, found: HostStorePlan) -
     )
 
 
-def _validate_siem_trusted_ca_exists(confirmed: str, authorities: ClusterCas) -> None:
+def _validate_siem_trusted_ca_exists(confirmed: str, cas: ClusterCas) -> None:
     """Raise CertificateError if ``rotate_siem_trusts`` names a CA generation that does
     not exist.
     """
-    ids = [f"cluster-g{ca.generation}" for ca in authorities.generations[CaName.CLUSTER]]
+    ids = [f"cluster-g{ca.generation}" for ca in cas.generations[CaName.CLUSTER]]
     if confirmed and confirmed not in ids:
         raise CertificateError(
             f"rotate_siem_trusts: the CA {confirmed} does not exist; the newest is {ids[-1]}: "
@@ -521,27 +517,27 @@ def _check_ca_rotation_can_skip_hosts(rotation: RotationHosts) -> None:
             )
 
 
-def _select_cas_to_rotate(rotation: RotationHosts, authorities: ClusterCas) -> Sequence[CaName]:
+def _select_cas_to_rotate(rotation: RotationHosts, cas: ClusterCas) -> Sequence[CaName]:
     """Return the CAs that get a new generation in this run.
 
     A CA whose rotation is in progress or recent is left out with a warning, unless its key is lost.
     """
     if rotation.settings.rotate is not CertRotationMode.CA:
         return []
-    names = [name for name in rotation.settings.ca if name in authorities.generations]
+    names = [name for name in rotation.settings.ca if name in cas.generations]
     if not names and not list_unused_ca_generations(rotation):
         raise CertificateError(
             f"rotate_ca: {rotation.first.cluster} has no CA named "
-            f"{' or '.join(rotation.settings.ca)}: choose from {', '.join(authorities.generations)}"
+            f"{' or '.join(rotation.settings.ca)}: choose from {', '.join(cas.generations)}"
         )
     recent_since = get_renewal_reference_time() - rotation.settings.min_rotation_age
     due = []
     for name in names:
         successor, newest = (
-            authorities.get_pending_successor(name),
-            authorities.generations[name][-1],
+            cas.get_pending_successor(name),
+            cas.generations[name][-1],
         )
-        if successor and successor.certificate not in authorities.trusted_certificates(
+        if successor and successor.certificate not in cas.trusted_certificates(
             name, get_renewal_reference_time()
         ):
             raise CertificateError(
@@ -549,13 +545,13 @@ def _select_cas_to_rotate(rotation: RotationHosts, authorities: ClusterCas) -> S
                 f"and {successor.key_path.name}, then run again to create another. Nothing was "
                 "changed on any host"
             )
-        issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
+        issuing = cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
         if {issuing.id, newest.id} & {*rotation.settings.lost_keys}:
             due.append(name)
             continue
-        if authorities.is_rotating(name):
+        if cas.is_rotating(name):
             reason = "this run continues the rotation to it; run again afterwards"
-        elif authorities.was_rotated_since(name, recent_since):
+        elif cas.was_rotated_since(name, recent_since):
             reason = "it is more recent than rotate_again_after_minutes; set that to 0"
         else:
             due.append(name)
@@ -702,8 +698,8 @@ def check_rotation_complete(rotation: RotationHosts) -> None:
 
 
 def _is_rotating_any_ca(rotation: RotationHosts) -> bool:
-    authorities, _ = load_cas_and_clients(rotation)
-    is_under_way = any(map(authorities.is_rotating, authorities.generations))
+    cas, _ = load_cas_and_clients(rotation)
+    is_under_way = any(map(cas.is_rotating, cas.generations))
     return is_under_way or rotation.settings.rotate is CertRotationMode.CA
 
 

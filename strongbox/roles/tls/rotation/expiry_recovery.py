@@ -50,17 +50,15 @@ def plan_expiry_recovery(rotation: RotationHosts, serves: Callable[[], bool]) ->
 
 
 def _check_and_print_recovery_plan(rotation: RotationHosts, serves: Callable[[], bool]) -> None:
-    authorities, issued = load_cas_and_clients(rotation)
+    cas, issued = load_cas_and_clients(rotation)
     for item in rotation.hosts.values():
         require_ca_dir_matches_host(item, get_keystores_at_run_start(item).stores)
-    ca_names = authorities.generations.keys()
+    ca_names = cas.generations.keys()
     expired = frozenset(
-        name
-        for name in ca_names
-        if authorities.is_issuer_expired(name, get_renewal_reference_time())
+        name for name in ca_names if cas.is_issuer_expired(name, get_renewal_reference_time())
     )
     for item in rotation.hosts.values():
-        _reject_forbidden_names(item, authorities)
+        _reject_forbidden_names(item, cas)
     expired_lines = [
         line for name in rotation.hosts for line in _get_cached_expired_cert_lines(name, rotation)
     ]
@@ -102,11 +100,11 @@ def _reject_forbidden_names(certificates: HostCertificates, cas: ClusterCas) -> 
     now, observed = get_renewal_reference_time(), get_keystores_at_run_start(certificates).stores
     for base in filter(certificates.presents_ca_chain, observed):
         spec = certificates.stores[base].spec
-        if cas.is_issuer_expired(spec.authority, now):
+        if cas.is_issuer_expired(spec.ca_name, now):
             continue
         for ca in (
-            cas.get_host_cert_issuer(spec.authority, now),
-            cas.get_pending_successor(spec.authority),
+            cas.get_host_cert_issuer(spec.ca_name, now),
+            cas.get_pending_successor(spec.ca_name),
         ):
             if ca and (forbidden := describe_forbidden_names(ca.chain, [spec])):
                 raise CertificateError(

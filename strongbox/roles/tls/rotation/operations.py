@@ -231,10 +231,10 @@ def report_rotation_blockers(
 
 def _describe_hosts_awaiting_external_ca(rotations: _Rotations) -> Iterator[str]:
     lines = []
-    for authority, rotation in rotations.items():
+    for ca_name, rotation in rotations.items():
         for name, base in rotation.find_holders_of_old_ca_certs(rotation.stores):
             generation = rotation.stores[name, base].issued_by
-            lines.append(f"    {name}: {base} has a certificate of {authority} g{generation}")
+            lines.append(f"    {name}: {base} has a certificate of {ca_name} g{generation}")
     if lines:
         yield (
             "a replaced CA is still trusted, as hosts use certificates that it issued. Their new "
@@ -288,8 +288,8 @@ def _describe_missing_chains(rotations: _Rotations) -> Iterator[str]:
 def _describe_blocking_siem(rotations: _Rotations, load: Load) -> Iterator[str]:
     if not any(SIEM in rotation.clients_blocking_rotation() for rotation in rotations.values()):
         return
-    authorities, _ = load()
-    new = authorities.generations[CaName.CLUSTER][-1]
+    cas, _ = load()
+    new = cas.generations[CaName.CLUSTER][-1]
     yield (
         "the SIEM (audit_siem) would reject the hosts' certificates from the new cluster CA. "
         f"Add a copy of {new.path} to the CAs that it trusts, keep the old CA there until the "
@@ -302,14 +302,14 @@ def _fetch_rotations_in_progress(
     hosts: Hosts, load: Load, siem_trusts: str
 ) -> dict[CaName, CaRotationState]:
     """Return the state of each CA that is being rotated. No host is queried if there is none."""
-    authorities, issued = load()
-    names = [name for name in authorities.generations if authorities.is_rotating(name)]
+    cas, issued = load()
+    names = [name for name in cas.generations if cas.is_rotating(name)]
     if not names:
         return {}
     reports = {name: fetch_keystores_uncached(item) for name, item in hosts.items()}
     observed = {name: item.stores for name, item in reports.items()}
     uses = [use for item in reports.values() for use in item.uses]
     states = build_ca_rotation_states(
-        authorities, hosts, observed, issued, get_renewal_reference_time(), siem_trusts, uses
+        cas, hosts, observed, issued, get_renewal_reference_time(), siem_trusts, uses
     )
     return {name: states[name] for name in names}

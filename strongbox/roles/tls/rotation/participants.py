@@ -80,7 +80,7 @@ class RotationHosts:
     def uses_zookeeper_ca(self) -> bool:
         """Whether any host, skipped or not, is declared to have a certificate of that CA."""
         return any(
-            store.spec.authority is CaName.ZOOKEEPER
+            store.spec.ca_name is CaName.ZOOKEEPER
             for item in (*self.hosts.values(), *self.absent.values())
             for store in item.stores.values()
         )
@@ -123,23 +123,23 @@ def load_cas_and_clients(rotation: RotationHosts) -> tuple[ClusterCas, Sequence[
     Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
     renewal. So are revoked certificates, and a ``zookeeper`` CA that no host uses.
     """
-    authorities = _load_cas(rotation)
+    cas = _load_cas(rotation)
     if not rotation.uses_zookeeper_ca:
-        used = dict(authorities.generations)
+        used = dict(cas.generations)
         used.pop(CaName.ZOOKEEPER, None)
-        authorities = replace(authorities, generations=used)
-    if is_essential_run() and not any(map(authorities.is_rotating, authorities.generations)):
-        return authorities, []  # nothing waits for a client, so a damaged record stops nothing
-    issued = issued_client_certs.load_issued_cert_records(authorities.folder)
+        cas = replace(cas, generations=used)
+    if is_essential_run() and not any(map(cas.is_rotating, cas.generations)):
+        return cas, []  # nothing waits for a client, so a damaged record stops nothing
+    issued = issued_client_certs.load_issued_cert_records(cas.folder)
     cut_off = {
         issued_client_certs.get_client_by_principal(issued, name).principal
         for name in rotation.settings.cut_off
     }
     issued = [item for item in issued if item.principal not in cut_off]
     with suppress(RevokedCertificatesError):  # the run reports it at its end
-        revoked = list_known_revocations(authorities.folder, locate_anchor(rotation.first))
+        revoked = list_known_revocations(cas.folder, locate_anchor(rotation.first))
         issued = [item for item in issued if not is_certificate_revoked(item.certificate, revoked)]
-    return authorities, issued
+    return cas, issued
 
 
 def load_rotation_participants(
@@ -149,18 +149,18 @@ def load_rotation_participants(
 
     The result only decides stages: a trust anchor written from it would lose those chains.
     """
-    authorities, issued = load_cas_and_clients(rotation)
+    cas, issued = load_cas_and_clients(rotation)
     if rotation.settings.without_chain:
         unchained = {
             name: tuple(replace(ca, chains={}) for ca in generations)
-            for name, generations in authorities.generations.items()
+            for name, generations in cas.generations.items()
         }
-        authorities = replace(authorities, generations=unchained)
-    return authorities, issued
+        cas = replace(cas, generations=unchained)
+    return cas, issued
 
 
 def build_ca_rotation_states(
-    authorities: ClusterCas,
+    cas: ClusterCas,
     hosts: Mapping[str, HostCertificates],
     observed_stores: Mapping[str, Mapping[str, ObservedStore]],
     identities: Sequence[ClientIdentity],
@@ -177,9 +177,9 @@ def build_ca_rotation_states(
     stores: dict[CaName, dict[StoreRef, RotationParticipant]] = {name: {} for name in CaName}
     for host, certificates in hosts.items():
         for base, store in certificates.stores.items():
-            name, observed = store.spec.authority, observed_stores[host][base]
+            name, observed = store.spec.ca_name, observed_stores[host][base]
             member = _find_used_ca_generations(
-                observed.leaf_certificate, observed.trusted, authorities.generations[name]
+                observed.leaf_certificate, observed.trusted, cas.generations[name]
             )
             if not member.issued_by and certificates.is_externally_signed(base):
                 member = replace(member, issued_by=EXTERNAL_GENERATION)
@@ -200,9 +200,9 @@ def build_ca_rotation_states(
             }
             | _find_unswitched_clients(uses, identities, generations)
             | _find_siem_ca_generations(hosts, name, generations, siem_trusts)
-            | _find_chained_generations(hosts, authorities, name, now),
+            | _find_chained_generations(hosts, cas, name, now),
         )
-        for name, generations in authorities.generations.items()
+        for name, generations in cas.generations.items()
     }
 
 
@@ -304,12 +304,12 @@ def replaces_compromised_zookeeper_ca(
     entries = [entry for entry in revoked if ",OU=brokers," in entry.subject]
     if not (entries and rotation.uses_zookeeper_ca):
         return False
-    authorities, name = _load_cas(rotation), CaName.ZOOKEEPER
-    if name not in announces and not authorities.is_rotating(name):
+    cas, name = _load_cas(rotation), CaName.ZOOKEEPER
+    if name not in announces and not cas.is_rotating(name):
         return False
     since = min(
         item.certificate.not_valid_before_utc.timestamp()
-        for item in authorities.generations[name]
+        for item in cas.generations[name]
         if item.stage is not RotationStage.RETIRED
     )
     return any(entry.serial or entry.before > since for entry in entries)

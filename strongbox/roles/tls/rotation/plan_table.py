@@ -79,7 +79,7 @@ def list_client_renew_commands(forecasts: Mapping[CaName, CaRotationForecast]) -
 
 def print_rotation_plan(
     decisions: Mapping[StoreRef, StoreDecision],
-    authorities: ClusterCas,
+    cas: ClusterCas,
     announces: Collection[CaName],
     forecasts: Mapping[CaName, CaRotationForecast],
     left_alone: str,
@@ -92,7 +92,7 @@ def print_rotation_plan(
     console = Console(stderr=True, highlight=False, width=None if sys.stderr.isatty() else 160)
     console.print()
     for name in sorted(announces):
-        number = authorities.generations[name][-1].generation + 1
+        number = cas.generations[name][-1].generation + 1
         console.print(f"CA {name} g{number} is created to replace the current one")
     table = Table(*_COLUMNS, box=None, pad_edge=False)
     for row in build_rotation_table_rows(decisions, forecasts):

@@ -73,7 +73,7 @@ def remove_boot_entries(volume: LuksVolume, keys: VolumesHost) -> Commands:
 def _find_enabled_units(volumes: Sequence[DesiredVolume]) -> list[str]:
     """Ask the host which of the services that use these volumes start at boot."""
     units = sorted({unit.removesuffix("*") for volume in volumes for unit in volume.units})
-    probe = make_probe_query(list_enabled_services, units, blank=list[str]())
+    probe = make_probe_query(list_enabled_services, units, on_new_host=list[str]())
     enabled = require_fact(query_fresh_before_change(probe), "the enabled services")
     return [unit for unit in units if unit in enabled]
 

@@ -170,7 +170,7 @@ class GuardResult:
     """The exit status and the error output of the start guard."""
 
     status: int
-    said: str
+    message: str
 
 
 @dataclass(frozen=True)

@@ -303,13 +303,13 @@ def scan_target(
 def _attempt_with_other_ca(
     target: ScanTarget, contexts: dict[str, ssl.SSLContext]
 ) -> OtherCaAttempt | None:
-    authority = next((name for name in contexts if name not in ("", target.authority)), None)
-    if authority is None:
+    ca_name = next((name for name in contexts if name not in ("", target.ca_name)), None)
+    if ca_name is None:
         return None
-    attempt = attempt_tls_handshake(target, contexts[authority])
+    attempt = attempt_tls_handshake(target, contexts[ca_name])
     if isinstance(attempt, UnreachablePort):
-        return OtherCaAttempt(None, attempt.absent, authority)
-    return OtherCaAttempt(attempt.let_in, attempt.why, authority)
+        return OtherCaAttempt(None, attempt.absent, ca_name)
+    return OtherCaAttempt(attempt.let_in, attempt.why, ca_name)
 
 
 def scan_peer_ports(
@@ -320,10 +320,10 @@ def scan_peer_ports(
     :param identities: the paths of this host's keystores and of their password files, by CA.
     """
     contexts = {"": make_tls_client_context()}
-    for authority, identity in identities.items():
+    for ca_name, identity in identities.items():
         # If no host can present a certificate, the port's check reports that.
         with suppress(OSError):
-            contexts[authority] = make_tls_client_context(*identity)
+            contexts[ca_name] = make_tls_client_context(*identity)
     if len(contexts) < 3:  # ports of the only CA would get no certificate from another one
         with suppress(OSError, subprocess.SubprocessError):
             contexts[NO_CA] = make_self_signed_context()

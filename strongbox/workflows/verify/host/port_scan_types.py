@@ -28,7 +28,7 @@ class ScanTarget:
     name: str
     port: int
     protocol: str
-    authority: str
+    ca_name: str
     only_13: bool
     refusals: bool
     plaintext: bool
@@ -60,7 +60,7 @@ class Handshake(Attempt):
 class OtherCaAttempt(Attempt):
     """An attempt with a client certificate from a CA that the port must not trust."""
 
-    authority: str
+    ca_name: str
 
 
 @dataclass(frozen=True)

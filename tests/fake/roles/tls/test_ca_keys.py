@@ -25,8 +25,8 @@ CHECK = """
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 
 found = check_ca_keys_not_exportable(settings, "payments")
-assert not (found.wrong or found.unclear or found.off), found
-print(found.seen)
+assert not (found.findings or found.unknown or found.exemptions), found
+print(found.evidence)
 """
 # The steps of deploys/rotate_certs.py, for a host whose service loads its stores at once.
 ROTATE = (

@@ -20,7 +20,7 @@ _CHECK = """
 from strongbox.roles.tls.checks import check_certificates
 
 result = check_certificates.judge(host)
-print("findings:", len(result.wrong), "evidence:", result.seen)
+print("findings:", len(result.findings), "evidence:", result.evidence)
 """
 
 

@@ -85,7 +85,7 @@ def test_overdue_siem_client_certificate_is_reported_until_replaced(inventory, t
         authorities, keyring = make_cluster(time)
         spec = certificate_profiles.client("payments", "siem")
         made = keyring.issue_certificate(
-            spec, authorities.get_host_cert_issuer(spec.authority, time), 2 * YEAR, time
+            spec, authorities.get_host_cert_issuer(spec.ca_name, time), 2 * YEAR, time
         )
         file.write_bytes(encode_pem_keystore(made))
         here = get_host_context(build_cluster(hosts._declared(), FAKE_KEYS), "@fake/kafka1")

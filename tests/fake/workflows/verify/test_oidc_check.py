@@ -55,6 +55,6 @@ def test_unlocking_and_renewal_go_on_without_a_proof(inventory, pyinfra, tmp_pat
 
 
 def test_claim_rule_missing_on_the_broker_is_a_finding():
-    (line,) = check_application_token_rules(LISTED, {"STAFF": PROOF}).wrong
+    (line,) = check_application_token_rules(LISTED, {"STAFF": PROOF}).findings
     assert "differs from the declared one: run `strongbox run site`" in line
-    assert not check_application_token_rules([], {"STAFF": {}}).seen
+    assert not check_application_token_rules([], {"STAFF": {}}).evidence

@@ -60,7 +60,7 @@ def untrusted_keystore() -> bytes:
         certificate_profiles.broker_internal(CLUSTER, NAME),
     )
     authorities, keyring = make_cluster(now)
-    issuer = authorities.get_host_cert_issuer(spec.authority, now)
+    issuer = authorities.get_host_cert_issuer(spec.ca_name, now)
     return encode_pem_keystore(keyring.issue_certificate(spec, issuer, YEAR, now))
 
 

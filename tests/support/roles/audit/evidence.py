@@ -44,7 +44,7 @@ def results(
     monkeypatch.setattr(
         evidence,
         "make_forwarder_probe",
-        lambda _: fact_cache.make_probe_query(is_forwarder_current, blank=False),
+        lambda _: fact_cache.make_probe_query(is_forwarder_current, on_new_host=False),
     )
     audit = SimpleNamespace(
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka", replaces="",
@@ -56,7 +56,7 @@ def results(
         declared.chains = chains
     bound = bind_checks(collect_checks_from_modules(vars(checks)), declared)
     found = {item.check.id: item.evaluate() for item in bound}
-    assert {name for name, item in found.items() if item.seen or not item.off} == {
+    assert {name for name, item in found.items() if item.evidence or not item.exemptions} == {
         "audit.written", "audit.chain", "audit.kept",
         *(("audit.sent", "audit.arrives") if "siem" in settings else ()),
     }  # fmt: skip

@@ -35,7 +35,7 @@ def made(cluster, provider, parent, **bearer):
     login = OAuthClientConfig(
         **{
             "issuer": provider.issuer, "endpoint": f"{provider.issuer}/token", "claim": "azp",
-            "audience": "kafka", "values": ["billing"], "authorities": [provider.root], **bearer,
+            "audience": "kafka", "values": ["billing"], "provider_cas": [provider.root], **bearer,
         }
     )  # fmt: skip
     client = BundleClient("billing", listener="STAFF", login=login)

@@ -20,7 +20,7 @@ def host(kind=StoreType.PEM, **of):
         log=replace(LOG, unit="kafka-connect"),
         worker=WORKER,
         brokers=["kafka1.test:9094", "kafka2.test:9094"],
-        copies=3,
+        replication_factor=3,
         rest=build_store_paths(WORKER.keystore_base_path("rest"), StoreType.PKCS12),
         kafka=build_store_paths(WORKER.keystore_base_path("kafka"), kind),
         others=["connect2.test:8083"],

@@ -45,7 +45,7 @@ def host(of=PEM, common=COMMON, **settings):
         stores=of,
         software="/opt/strongbox/dist/0123456789abcdef",
         log=replace(LOG, unit="kafka"),
-        authorities=lambda _: [COMPANY],
+        read_ca_file=lambda _: [COMPANY],
     )
 
 

@@ -18,7 +18,7 @@ DATA = Path(__file__).parents[3] / "data"
 
 
 def issue(spec):
-    item, key = ISSUERS[spec.authority]
+    item, key = ISSUERS[spec.ca_name]
     return certificate_profiles.issue_leaf_certificate(spec, item.certificate, key, YEAR, NOW)
 
 
@@ -28,7 +28,7 @@ class Files:
     def __init__(self, folder, spec, store_type):
         folder.mkdir(mode=0o700)
         self.leaf = issue(spec)
-        self.stores = build(store_type, self.leaf, [ISSUERS[spec.authority][0].certificate])
+        self.stores = build(store_type, self.leaf, [ISSUERS[spec.ca_name][0].certificate])
         self.paths = keystores.build_store_paths(str(folder / "store"), store_type)
         Path(self.paths.keystore).write_bytes(self.stores.keystore)
         Path(self.paths.truststore).write_bytes(self.stores.truststore)

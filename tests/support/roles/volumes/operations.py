@@ -93,7 +93,7 @@ class Run:
             base_dir="/srv/strongbox",
             settings=settings,
             custody=lambda: self.keys,  # type: ignore[arg-type, return-value]
-            ours=describe_volumes_by_uuid("payments", {"kafka1.example": settings}),
+            volumes_by_uuid=describe_volumes_by_uuid("payments", {"kafka1.example": settings}),
             unit="kafka",
             records_dir="",
         )

@@ -409,7 +409,7 @@ def test_topic_requests_are_batched_below_the_controller_record_limit() -> None:
         found, plan_access_changes(found, wanted), dry=False
     ):
         reader = ResponseReader(step.frame[8 + 2 + len("strongbox") + 1 :], flexible=True)
-        topics = reader.read_value(parse_schema(step.api.asks))["topics"]
+        topics = reader.read_value(parse_schema(step.api.request_schema))["topics"]
         sizes.setdefault(step.api.key, []).append(
             sum(1 + len(item["settings"]) + item["partitions"] for item in topics)
             if step.api.key == CREATE_TOPICS
@@ -444,7 +444,7 @@ def test_deny_acls_are_created_before_and_deleted_after_allow_acls() -> None:
 
     def sent(changes: AccessChanges) -> list[Sequence[Acl]]:
         return [
-            step.rights
+            step.acls
             for step in reconcile.build_change_requests(ObservedAccess(), changes, dry=False)
         ]
 

@@ -296,7 +296,7 @@ def test_adopted_zookeeper_cluster_migrates_to_kraft_after_the_closed_phase(
 def test_replicas_on_an_abandoned_old_broker_are_dropped_from_the_target() -> None:
     name = TopicPartition("orders", 0)
     names = {id_: f"b{id_}" for id_ in (1, *OURS)}  # 2 is dead, and was removed
-    wanted = DesiredPlacement(names, beside=[1], least=3)
+    wanted = DesiredPlacement(names, extra_replica_brokers=[1], min_replicas=3)
     there = {name: ReplicaSet((101, 102, 103, 1, 2))}
     assert wanted.target_replication_factors(seen(there, {name: 101})) == {name: 3}
     assert wanted.compute_target_replicas(seen(there, {name: 101})) == {name: (101, 102, 103, 1)}
@@ -333,20 +333,26 @@ def test_old_brokers_keep_replicas_until_the_last_phase_and_can_lead_after_rollb
         for at, item in enumerate(some)
     }
     old = seen(first, {name: item.replicas[0] for name, item in first.items()})
-    ahead = DesiredPlacement(names, beside=OLD, least=3)
+    ahead = DesiredPlacement(names, extra_replica_brokers=OLD, min_replicas=3)
     lead = after(old, ahead)
     for name, item in lead.partitions.items():
         assert {*item.replicas[:3]} == {*OURS}
         assert {*item.replicas[3:]} == {*first[name].replicas}
     assert not ahead.compute_target_replicas(lead)  # a second run has nothing to do
-    follow = after(lead, DesiredPlacement(names, beside=OURS, most=2, even=False))
+    follow = after(
+        lead, DesiredPlacement(names, extra_replica_brokers=OURS, max_replicas=2, balance=False)
+    )
     for name, item in follow.partitions.items():
         count = len(first[name].replicas)
         assert {*item.replicas[:count]} == {*first[name].replicas}  # without copying
         assert {*item.replicas[count:]} == {*OURS}
-    moved = after(lead, DesiredPlacement(names, beside=OLD, off=OLD, least=3))
+    moved = after(
+        lead, DesiredPlacement(names, extra_replica_brokers=OLD, draining=OLD, min_replicas=3)
+    )
     assert all({*item.replicas} == {*OURS} for item in moved.partitions.values())
-    back = after(moved, DesiredPlacement(names, beside=OURS, most=2, even=False))
+    back = after(
+        moved, DesiredPlacement(names, extra_replica_brokers=OURS, max_replicas=2, balance=False)
+    )
     assert all({*item.replicas} == {*OLD, *OURS} for item in back.partitions.values())
 
 
@@ -354,9 +360,9 @@ def test_partition_led_by_an_old_broker_is_planned_although_its_replicas_match()
     name = TopicPartition("orders", 0)
     there = {name: ReplicaSet((101, 102, 103, 1))}
     names = {id_: f"b{id_}" for id_ in (*OLD, *OURS)}
-    assert DesiredPlacement(names, beside=OLD, least=3).compute_target_replicas(
-        seen(there, {name: 1})
-    ) == {name: (101, 102, 103, 1)}
+    assert DesiredPlacement(
+        names, extra_replica_brokers=OLD, min_replicas=3
+    ).compute_target_replicas(seen(there, {name: 1})) == {name: (101, 102, 103, 1)}
 
 
 @pytest.mark.parametrize("left", [{}, {"strongbox-reach-1": True}])

@@ -64,15 +64,15 @@ def merged(*notices):
 def test_loss_stays_a_finding_until_a_reset_accepts_it(verify):
     loss = lost(10)
     result = verify([loss])
-    assert len(verify([loss], result).wrong) == 1
+    assert len(verify([loss], result).findings) == 1
     for _ in range(2):
         result = verify(before=result)
-        (finding,) = result.wrong
+        (finding,) = result.findings
         assert "3 events were lost" in finding and "--audit-reset a " in finding
     for listed_by_host in ([], [loss]):
         reset = verify(listed_by_host, result, is_reset=True)
-        assert not reset.wrong and "3 events were lost" in reset.off[0]
-        assert not verify(listed_by_host, reset).wrong
+        assert not reset.findings and "3 events were lost" in reset.exemptions[0]
+        assert not verify(listed_by_host, reset).findings
 
 
 @pytest.mark.parametrize("cause", [JOURNAL_ENTRY_GONE, JOURNAL_OF_REPLACED_HOST, _RELEASED_CAUSE])
@@ -83,12 +83,12 @@ def test_accepted_gap_is_carried_as_release_58cc0465_writes_and_reads_it(verify,
     stored = [f"a host: 1 events were lost {period} ({reason})"]
     assert verify([loss], is_reset=True).baseline == stored
     upgraded = verify([loss], SimpleNamespace(baseline=stored))
-    assert not upgraded.wrong and "an unknown number of events" in upgraded.off[0]
+    assert not upgraded.findings and "an unknown number of events" in upgraded.exemptions[0]
 
 
 def test_gap_that_journald_has_counted_shows_the_count(verify):
     loss = EventLoss("a host", 7, 1000, 2000, "7 lines of the journal are missing: Suppressed 7")
-    assert "7 events were lost" in verify([loss]).wrong[0]
+    assert "7 events were lost" in verify([loss]).findings[0]
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_gap_that_journald_has_counted_shows_the_count(verify):
 )
 def test_exemption_of_a_replaced_host_covers_no_other_gap(verify, other, text):
     result = verify(merged(other, notice(2, cause=JOURNAL_OF_REPLACED_HOST)), replaces="old")
-    (finding,), (exemption,) = result.wrong, result.off
+    (finding,), (exemption,) = result.findings, result.exemptions
     assert text in finding and JOURNAL_OF_REPLACED_HOST in exemption
 
 
@@ -106,15 +106,15 @@ def test_line_of_release_58cc0465_covers_gaps_with_and_without_a_count(verify):
     stored = [f"a host: 5,001 events were lost before {end} UTC ({reason})"]
     losses = merged(notice(1, 5000), notice(2, cause=_RELEASED_CAUSE))
     result = verify(losses, SimpleNamespace(baseline=stored))
-    assert (result.wrong, result.baseline) == ([], stored)
+    assert (result.findings, result.baseline) == ([], stored)
 
 
 def test_accepted_loss_stays_accepted_while_its_oldest_notices_leave_the_searched_period(verify):
     first, last = notice(1, 2000), notice(2, 3000)
     reset = verify(merged(first, last), is_reset=True)
     later = verify(merged(last), reset)
-    assert not later.wrong and "accepted: a host: 3,000 events" in later.off[0]
-    assert not verify(merged(last), later).wrong
+    assert not later.findings and "accepted: a host: 3,000 events" in later.exemptions[0]
+    assert not verify(merged(last), later).findings
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_accepted_loss_stays_accepted_while_its_oldest_notices_leave_the_searche
 )
 def test_accepted_loss_covers_no_other(verify, change):
     loss = EventLoss("a kafka", 3, 1000, 2000, "the disk was full")
-    assert verify([replace(loss, **change)], verify([loss], is_reset=True)).wrong
+    assert verify([replace(loss, **change)], verify([loss], is_reset=True)).findings
 
 
 @pytest.mark.parametrize("field", ["log", "principal", "reason"])
@@ -137,21 +137,21 @@ def test_long_text_from_a_host_needs_memory_in_proportion(verify, field):
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert not result.wrong and peak < 20 * len(text)
+    assert not result.findings and peak < 20 * len(text)
 
 
 def test_loss_ends_with_the_retention_period(verify):
-    assert not verify(before=verify([lost(10)]), keep_days=9).wrong
+    assert not verify(before=verify([lost(10)]), keep_days=9).findings
 
 
 def test_only_the_newest_losses_are_carried(verify):
     result = verify([lost(days) for days in range(2, 50)])
     assert len(result.baseline) == 20
-    assert len(verify(before=result, keep_days=3).wrong) == 1
+    assert len(verify(before=result, keep_days=3).findings) == 1
 
 
 @pytest.mark.parametrize("counts", [(2000, 3000, 0), (0, 2000, 3000)])
 def test_finding_and_reset_show_every_cause_of_a_loss(verify, counts):
     losses = merged(*(notice(*it) for it in enumerate(counts)))
-    for (line,) in (verify(losses).wrong, verify(losses, is_reset=True).off):
+    for (line,) in (verify(losses).findings, verify(losses, is_reset=True).exemptions):
         assert "5,000 events were lost" in line and JOURNAL_ENTRY_GONE in line

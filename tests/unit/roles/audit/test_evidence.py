@@ -39,7 +39,7 @@ SIEM = {"siem": "relp://siem.test:2514"}
 def judged(monkeypatch, *arguments, **options):
     """Return the findings of each failed check."""
     found = results(monkeypatch, *arguments, **options)
-    return {name: [*item.wrong] for name, item in found.items() if item.wrong}
+    return {name: [*item.findings] for name, item in found.items() if item.findings}
 
 
 @pytest.mark.parametrize("settings", [{}, SIEM])
@@ -82,10 +82,10 @@ def test_each_deviation_is_reported_by_its_audit_check(monkeypatch, changed, cla
 
 def test_audit_log_checks_do_not_pass_on_a_log_without_events(monkeypatch):
     found = results(monkeypatch, AuditLogStatus(False, 0, "", None), chains={}, **SIEM)
-    assert [name for name, item in found.items() if item.seen] == ["audit.arrives"]
-    assert all(item.seen for item in results(monkeypatch, **SIEM).values())
-    assert results(monkeypatch, replace(RIGHT, is_stopped=True))["audit.written"].unclear
-    assert results(monkeypatch)["audit.sent"].off == ("audit_siem is not set",)
+    assert [name for name, item in found.items() if item.evidence] == ["audit.arrives"]
+    assert all(item.evidence for item in results(monkeypatch, **SIEM).values())
+    assert results(monkeypatch, replace(RIGHT, is_stopped=True))["audit.written"].unknown
+    assert results(monkeypatch)["audit.sent"].exemptions == ("audit_siem is not set",)
 
 
 def test_log_trimmed_within_a_day_of_the_retention_period_passes(monkeypatch):
@@ -138,7 +138,7 @@ def test_host_whose_test_syslog_message_produces_no_audit_event_is_reported(host
 def report_checkpoints(host, monkeypatch):
     """Return the evidence of audit.chain in a first report, which logs a third event."""
     status = probe_audit_logs(host.config, 0)
-    return [str(results(monkeypatch, status, chains=host.own)["audit.chain"].seen)]
+    return [str(results(monkeypatch, status, chains=host.own)["audit.chain"].evidence)]
 
 
 def edit(path, change):
@@ -164,8 +164,8 @@ def test_hash_chain_is_compared_with_the_checkpoint_of_the_previous_report(
     edit(file, change)
     found = results(monkeypatch, chains=host.own, before=before)
     chain = found["audit.chain"]
-    assert [message in line for line in chain.wrong] == ([True] if message else [])
-    assert message or "3 events contain the checkpoint" in str(chain.seen)
+    assert [message in line for line in chain.findings] == ([True] if message else [])
+    assert message or "3 events contain the checkpoint" in str(chain.evidence)
 
 
 @pytest.fixture
@@ -274,7 +274,7 @@ def test_log_cut_down_to_the_checkpoint_event_fails_the_retention_check(host, mo
 
 def test_chain_is_unknown_if_the_log_name_cannot_be_stored_in_a_checkpoint(host, monkeypatch):
     rewrite(host.own, "two words", 0)
-    assert results(monkeypatch, chains=host.own)["audit.chain"].unclear
+    assert results(monkeypatch, chains=host.own)["audit.chain"].unknown
 
 
 @pytest.mark.parametrize(
@@ -291,16 +291,16 @@ def test_rewritten_log_without_the_checkpoint_event_is_a_finding_until_retention
     change(host.own)
     found = results(monkeypatch, chains=host.own, before=before)
     message = "kafka1 host: the log no longer contains event 3"
-    assert [message in line for line in found["audit.chain"].wrong] == [True] * is_wrong
-    assert ("is not provable" in str(found["audit.chain"].seen)) is not is_wrong
-    assert "contain the checkpoint" not in str(found["audit.chain"].seen)
+    assert [message in line for line in found["audit.chain"].findings] == [True] * is_wrong
+    assert ("is not provable" in str(found["audit.chain"].evidence)) is not is_wrong
+    assert "contain the checkpoint" not in str(found["audit.chain"].evidence)
 
 
 def test_chain_on_a_locked_volume_is_unknown_not_failed(host, monkeypatch):
     host.time = int(time.time()) * 1000
     before = report_checkpoints(host, monkeypatch)
     chain = results(monkeypatch, chains=host.own / "closed", before=before)["audit.chain"]
-    assert chain.unclear and not chain.wrong
+    assert chain.unknown and not chain.findings
 
 
 @pytest.mark.parametrize("content", [b"", b"\n"])
@@ -347,13 +347,13 @@ def test_journal_gap_is_exempt_only_at_the_end_of_a_replaced_hosts_log(
     status = replace(RIGHT, losses=losses)
     host = SimpleNamespace(other_services=(), service="kafka", replaces=replaces)
     result = evidence.check_log_written(status, "a", host)
-    assert (len(result.off), len(result.wrong)) == (is_exempt, not is_exempt)
+    assert (len(result.exemptions), len(result.findings)) == (is_exempt, not is_exempt)
 
     # A reset accepts this gap, in later reports too, but no other loss.
     reset = evidence.check_log_written(status, "a", host, is_reset=True)
     later = evidence.check_log_written(status, "a", host, reset.baseline or ())
-    assert (reset.wrong, later.wrong, len(later.off)) == ([], [], 1)
+    assert (reset.findings, later.findings, len(later.exemptions)) == ([], [], 1)
     for is_reset, other in ((False, {"end": now + 5000}), (True, {"reason": "the disk was full"})):
         status = replace(RIGHT, losses=[replace(losses[0], **other)])
         if not is_exempt:
-            assert evidence.check_log_written(status, "a", host, reset.baseline, is_reset).wrong
+            assert evidence.check_log_written(status, "a", host, reset.baseline, is_reset).findings

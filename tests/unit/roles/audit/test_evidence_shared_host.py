@@ -51,8 +51,8 @@ def test_stopped_or_silent_controller_is_reported_unless_it_is_idle(
     monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: True)
     status = log_status.probe_audit_logs(host.config)
     result = evidence.check_log_written(status, "kafka1", declare(tmp_path, is_idle))
-    assert [line.split()[0] for line in result.wrong] == wrong
-    assert [line.split()[0] for line in result.unclear] == unclear
+    assert [line.split()[0] for line in result.findings] == wrong
+    assert [line.split()[0] for line in result.unknown] == unclear
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
@@ -70,12 +70,12 @@ def test_log_of_a_controller_that_has_left_is_compared_with_its_checkpoint(
         chains = evidence.verify_recent_chains("kafka1", declared, checkpoints)
         return evidence._compare(chains, evidence.ChainBaseline(checkpoints), declared).as_result()
 
-    checkpoints = parse_checkpoints(str(check(shared, []).seen))
+    checkpoints = parse_checkpoints(str(check(shared, []).evidence))
     assert len(checkpoints) == 2
     for file in Path(log).iterdir() if is_deleted else ():
         file.unlink()
     result = check(replace(shared, other_services=(), former_records={UNIT: log}), checkpoints)
-    assert (len(result.wrong), result.unclear) == (is_deleted, [])
+    assert (len(result.findings), result.unknown) == (is_deleted, [])
 
 
 def test_journalctl_follows_the_units_of_all_services_on_the_host(tmp_path, monkeypatch):

@@ -27,7 +27,7 @@ def identity(host="kafka1"):
     authorities, keyring = make_cluster(now)
     spec = certificate_profiles.audit_forwarder_cert_spec(CLUSTER, host)
     return keyring.issue_certificate(
-        spec, authorities.get_host_cert_issuer(spec.authority, now), YEAR, now
+        spec, authorities.get_host_cert_issuer(spec.ca_name, now), YEAR, now
     )
 
 

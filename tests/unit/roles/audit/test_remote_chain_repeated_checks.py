@@ -53,7 +53,7 @@ class Log:
 
     def passes(self, **settings):
         result = self.check(**settings)
-        return result.seen and not (result.wrong or result.unclear or result.off)
+        return result.evidence and not (result.findings or result.unknown or result.exemptions)
 
 
 @pytest.fixture
@@ -79,29 +79,29 @@ CHANGES = {
 @pytest.mark.parametrize("change", CHANGES)
 def test_finding_outlasts_repetition_time_and_retention_until_a_reset(log, change):
     CHANGES[change](log)
-    assert log.check().wrong and log.check().wrong
+    assert log.check().findings and log.check().findings
     for _ in range(2):
         log.write(10)
-        assert log.check().wrong
+        assert log.check().findings
     log.delete(0, -2)
-    assert log.check(keep_days=1).wrong and log.check(keep_days=1).wrong
-    assert not log.check(**RESET).wrong
+    assert log.check(keep_days=1).findings and log.check(keep_days=1).findings
+    assert not log.check(**RESET).findings
     assert log.passes()
 
 
 @pytest.mark.parametrize("change", ["edited", "stray line"])
 def test_reset_accepts_a_defect_but_no_further_one(log, change):
     CHANGES[change](log)
-    assert not log.check(**RESET).wrong
+    assert not log.check(**RESET).findings
     log.write()
     result = log.check()
-    assert not result.wrong and "audit_reset has accepted" in result.off[0]
+    assert not result.findings and "audit_reset has accepted" in result.exemptions[0]
     original = log.files[3].read_bytes()
     for forged in (original + b"stray\n", b""):
         log.edit(3, lambda _, forged=forged: forged)
-        assert log.check().wrong
+        assert log.check().findings
     log.edit(3, lambda _: original)
-    assert not log.check().wrong
+    assert not log.check().findings
     log.write(10)
     log.check()
     assert log.passes()
@@ -109,19 +109,19 @@ def test_reset_accepts_a_defect_but_no_further_one(log, change):
 
 def test_deleting_the_files_with_a_break_does_not_end_its_finding(log):
     log.edit(1)
-    assert log.check().wrong
+    assert log.check().findings
     log.delete(0, 2)
-    assert "cannot be checked again" in log.check().wrong[0]
+    assert "cannot be checked again" in log.check().findings[0]
 
 
 def test_rewriting_the_events_after_the_checkpoint_does_not_end_their_finding(log):
     log.write(3)
     log.edit(-2)
-    assert log.check().wrong
+    assert log.check().findings
     log.delete(-2)
     for _ in range(3):
         log.write()
-        assert log.check().wrong and len(log.baseline) == 3
+        assert log.check().findings and len(log.baseline) == 3
 
 
 def test_restored_log_passes_with_several_checkpoints(log):
@@ -132,7 +132,7 @@ def test_restored_log_passes_with_several_checkpoints(log):
     assert log.passes()
     log.baseline = [*first, *log.baseline]
     log.edit(12)
-    assert log.check().wrong
+    assert log.check().findings
     log.write(10)
     log.edit(12, lambda data: data.replace(b"fake", b"true"))
     assert log.passes() and len(log.baseline) == 1
@@ -142,19 +142,19 @@ def test_reset_that_cannot_accept_all_breaks_keeps_the_checkpoint_and_its_findin
     (checkpoint,) = log.baseline
     log.edit(-1, lambda data: data.replace(b"true", b"fake") * 101)
     result = log.check(**RESET)
-    assert checkpoint in log.baseline and "differs from the checkpoint" in result.wrong[-1]
-    assert "were not reset" in result.unclear[0] and not result.off
+    assert checkpoint in log.baseline and "differs from the checkpoint" in result.findings[-1]
+    assert "were not reset" in result.unknown[0] and not result.exemptions
     log.write(10)
-    assert not log.check(**RESET).wrong
+    assert not log.check(**RESET).findings
 
 
 def test_log_without_events_keeps_its_checkpoint_and_is_not_reset(log):
     log.delete()
-    assert log.check().unclear
+    assert log.check().unknown
     result = log.check(**RESET)
-    assert "were not reset" in result.unclear[0] and not result.off
+    assert "were not reset" in result.unknown[0] and not result.exemptions
     log.write()
-    assert log.check().wrong
+    assert log.check().findings
 
 
 def test_checkpoints_of_reports_that_did_not_see_each_other_are_all_compared(log):
@@ -163,7 +163,7 @@ def test_checkpoints_of_reports_that_did_not_see_each_other_are_all_compared(log
     log.write(6)
     assert log.passes()
     log.baseline = [*first, *log.baseline]
-    assert log.check().wrong and log.check().wrong
+    assert log.check().findings and log.check().findings
 
 
 def tidy(log, days):
@@ -212,7 +212,7 @@ def check_until_disconnected(log, events, **settings):
             patch.setattr(module, "PAGE_BYTES", 1)
         patch.setattr(evidence_support, "local_host", lambda: local_host(reply))
         result = log.check(**settings)
-    assert "connection lost" in result.unclear[0] and not result.off
+    assert "connection lost" in result.unknown[0] and not result.exemptions
     return result, len(calls)
 
 
@@ -221,7 +221,7 @@ def test_interrupted_check_is_unknown_keeps_its_progress_and_reads_once(log, eve
     log.write(2)
     result, calls = check_until_disconnected(log, events)
     (line,) = log.baseline
-    assert not result.wrong and f"event {checkpoint} at" in line and calls == events + 1
+    assert not result.findings and f"event {checkpoint} at" in line and calls == events + 1
     assert log.passes()
 
 
@@ -229,11 +229,11 @@ def test_interrupted_check_is_unknown_keeps_its_progress_and_reads_once(log, eve
 def test_interrupted_check_ends_no_finding(log, settings):
     log.write(2)
     log.edit(-2)
-    assert log.check().wrong
+    assert log.check().findings
     check_until_disconnected(log, 6, **settings)
     log.delete(-1)
     log.write()
-    assert log.check().wrong
+    assert log.check().findings
 
 
 def test_interrupted_check_makes_no_checkpoint_for_a_former_name(log):
@@ -255,7 +255,7 @@ def test_host_that_sends_events_forever_delays_the_report_by_two_hours(log, monk
     for module in (evidence, remote_chain):
         monkeypatch.setattr(module, "time", clock)
     monkeypatch.setattr(evidence_support, "local_host", lambda: local_host(reply))
-    assert "could not be read within" in log.check().unclear[0]
+    assert "could not be read within" in log.check().unknown[0]
     assert sum(minutes) == 130
     # Each further log adds only its first page.
     minutes.clear()
@@ -269,7 +269,7 @@ def test_host_that_sends_events_forever_delays_the_report_by_two_hours(log, monk
 def test_old_log_without_its_reports_is_unknown_once(log):
     log.write(10)
     log.baseline = ()
-    (line,) = log.check().unclear
+    (line,) = log.check().unknown
     assert "no earlier report" in line and "restore" in line
     assert log.passes()
 
@@ -277,5 +277,5 @@ def test_old_log_without_its_reports_is_unknown_once(log):
 def test_reset_needs_no_earlier_report(log):
     log.write(10)
     log.baseline = ()
-    assert not log.check(**RESET).unclear
+    assert not log.check(**RESET).unknown
     assert log.passes()

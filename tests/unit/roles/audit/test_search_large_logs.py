@@ -231,7 +231,7 @@ def forecast(host, tmp_path, monkeypatch):
             services=[SimpleNamespace(service="kafka")],
         )  # fmt: skip
         result = evidence.check_retention(log_status.probe_audit_logs(host.config), declared)
-        assert not result.wrong and all(it[3:] in str(result.seen) for it in warnings)
+        assert not result.findings and all(it[3:] in str(result.evidence) for it in warnings)
         return "".join(warnings)
 
     return run

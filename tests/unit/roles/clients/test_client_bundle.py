@@ -444,9 +444,9 @@ def broker(tmp_path: Path, spec: certificate_profiles.LeafSpec) -> Files:
     """Return a broker's keystore, signed by this module's CAs."""
     files = Files(tmp_path / "broker", spec, StoreType.PEM)
     made = KEYRING.issue_certificate(
-        spec, AUTHORITIES.get_host_cert_issuer(spec.authority, NOW), YEAR, NOW
+        spec, AUTHORITIES.get_host_cert_issuer(spec.ca_name, NOW), YEAR, NOW
     )
-    built = build(StoreType.PEM, made, AUTHORITIES.trusted_certificates(spec.authority, NOW))
+    built = build(StoreType.PEM, made, AUTHORITIES.trusted_certificates(spec.ca_name, NOW))
     Path(files.paths.keystore).write_bytes(built.keystore)
     Path(files.paths.truststore).write_bytes(built.truststore)
     return files

@@ -51,7 +51,7 @@ def check():
 
 def test_tasks_that_succeed_pass(host):
     result = check()
-    assert (result.wrong, result.unclear, result.seen.count) == ([], [], 5)
+    assert (result.findings, result.unknown, result.evidence.count) == ([], [], 5)
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_tasks_that_succeed_pass(host):
 )  # fmt: skip
 def test_a_failed_or_stalled_task_is_a_finding(host, file, text, finding):
     host.files[file] = text
-    (line,) = check().wrong
+    (line,) = check().findings
     assert line.startswith(f"{finding}: ")
 
 
@@ -89,13 +89,13 @@ def test_a_slow_thread_or_a_timer_that_has_just_begun_is_no_finding(host):
     host.files["kafka", "task-stores"] = f"{_NOW - 300} running "
     del host.files["host-metrics-look", "succeeded"]
     host.started["host-metrics"] = _NOW - 900
-    assert check().wrong == []
+    assert check().findings == []
 
 
 def test_a_failed_disk_is_a_finding_also_while_its_service_is_down(host):
     host.failures.append(DiskFailure("kafka", "a.prom", "/a", "/dev/b", "Input/output error", 60))
     host.started.clear()
-    (line,) = check().wrong
+    (line,) = check().findings
     assert line.startswith("kafka had an I/O error on the disk of /a (/dev/b) at 1970-01-01 00:01")
     assert "Input/output error: replace the disk" in line
     assert line.endswith("sudo rm /var/lib/strongbox-kafka/a.prom")
@@ -103,7 +103,7 @@ def test_a_failed_disk_is_a_finding_also_while_its_service_is_down(host):
 
 def test_a_service_that_reports_no_task_is_unknown(host):
     host.started["kafka-connect"] = 0
-    (line,) = check().unclear
+    (line,) = check().unknown
     assert line.startswith("kafka-connect reports no background task")
 
 
@@ -111,10 +111,10 @@ def test_a_timer_of_an_earlier_release_is_unknown(host):
     del host.files["host-metrics-look", "succeeded"]
     host.outdated.add("host-metrics-look")
     result = check()
-    (line,) = result.unclear
-    assert not result.wrong and line.startswith("host-metrics reports no background task")
+    (line,) = result.unknown
+    assert not result.findings and line.startswith("host-metrics reports no background task")
 
 
 def test_a_host_without_running_services_does_not_pass(host):
     host.started.clear()
-    assert not check().seen
+    assert not check().evidence

@@ -36,12 +36,12 @@ def check(monkeypatch, key, pid=0, account="nobody"):
 
 def test_key_that_only_its_service_can_read_passes(monkeypatch, key):
     result = check(monkeypatch, key)
-    assert result.seen and not (result.wrong or result.unclear)
+    assert result.evidence and not (result.findings or result.unknown)
 
 
 def test_key_that_another_account_can_read_is_a_finding(monkeypatch, key):
     os.chown(key, 0, NOBODY.pw_gid)
-    (finding,) = check(monkeypatch, key).wrong
+    (finding,) = check(monkeypatch, key).findings
     assert finding.startswith(f"the account nobody can read {key}")
 
 
@@ -56,13 +56,13 @@ def test_process_in_the_services_group_passes_only_if_its_mounts_hide_the_key(
         os.write(process.stdin.fileno(), b"ready\n")
         assert process.stdout.readline() == b"ready\n"
         result = check(monkeypatch, key, process.pid)
-    assert "nobody and its process" in str(result.seen)
-    assert [line.partition(":")[0] for line in result.wrong] == [
+    assert "nobody and its process" in str(result.evidence)
+    assert [line.partition(":")[0] for line in result.findings] == [
         f"the process of nobody.service can read {key}"
     ] * (not is_hidden)
 
 
 def test_missing_key_or_account_is_unknown(monkeypatch, key):
-    assert "does not exist" in check(monkeypatch, key, account="no-such-account").unclear[0]
+    assert "does not exist" in check(monkeypatch, key, account="no-such-account").unknown[0]
     key.unlink()
-    assert "does not exist" in check(monkeypatch, key).unclear[0]
+    assert "does not exist" in check(monkeypatch, key).unknown[0]

@@ -58,7 +58,7 @@ def test_rest_client_fails_over_to_another_worker(monkeypatch):
 
     class Half(retrying_rest_client.RetryingRestClient):
         def __init__(self):
-            self.question = retrying_rest_client.WorkerConnection(
+            self.connection = retrying_rest_client.WorkerConnection(
                 "w1:8083", ["w1:8083", "w2:8083"], "", ""
             )
 

@@ -36,13 +36,13 @@ CONTROLLERS = {
 WELL = ObservedQuorum(1003, [QuorumReplica(node, "a", 1000) for node in (1001, 1002, 1003)], [])
 
 
-def observed_controller(name, quorum=WELL, running=True, data=True, askable=True, **other):
+def observed_controller(name, quorum=WELL, running=True, data=True, is_queryable=True, **other):
     """Return a host's observed state.
 
     :param other: overrides of the digests that its controller was started with.
     """
     return ObservedController(
-        running=running, enabled=data, stores=STORES, has_data=data, askable=askable,
+        running=running, enabled=data, stores=STORES, has_data=data, is_queryable=is_queryable,
         started_with={**expected_start_digests(CONTROLLERS[name]), "stores": STORES, **other},
         quorum=quorum if running else None,
     )  # fmt: skip
@@ -122,7 +122,7 @@ def test_start_is_refused_if_most_controllers_lost_their_data_even_while_a_leade
 
 def test_new_controllers_start_while_the_running_one_cannot_be_queried_yet(monkeypatch):
     seen = {name: observed_controller(name, None, running=False, data=False) for name in NAMES}
-    seen[NAMES[0]] = observed_controller(NAMES[0], None, askable=False)
+    seen[NAMES[0]] = observed_controller(NAMES[0], None, is_queryable=False)
     begun = []
     monkeypatch.setattr(ServiceLifecycle, "start_stopped", lambda *_, **more: begun.append(more))
     with Run(of(seen)) as run, run.on(NAMES[0]):
@@ -199,20 +199,20 @@ def test_adopted_controllers_are_unregistered_if_the_metadata_version_allows_it(
 
 
 @pytest.mark.parametrize(
-    ("of_ours", "steps"),
+    ("remove_new", "steps"),
     [
         (False, ["require_kafka_4_4_controllers 9", "remove_from_voters 9"]),
         (True, ["remove_from_voters 1001 1002 1003"]),
     ],
 )
-def test_old_controllers_must_run_kafka_4_4_before_removal_from_the_voters(of_ours, steps):
+def test_old_controllers_must_run_kafka_4_4_before_removal_from_the_voters(remove_new, steps):
     """Removing them cannot be rolled back; removing the new controllers needs no check."""
     with_old = replace(WELL, voters=[*WELL.voters, QuorumReplica(9, "a", 1000)])
     quorum = CONTROLLERS[NAMES[0]].quorum
     with Run(of({NAMES[0]: observed_controller(NAMES[0], with_old)})) as run:
         commands = run.commands(
             NAMES[0], operations.remove_voters,
-            quorum=quorum, ours=[1001, 1002, 1003], old=[9], of_ours=of_ours,
+            quorum=quorum, new_ids=[1001, 1002, 1003], old=[9], remove_new=remove_new,
         )  # fmt: skip
     assert [*map(quorum_change, commands)] == steps
 
@@ -425,20 +425,20 @@ def test_controller_is_stopped_before_it_is_wiped_and_an_empty_one_is_left_alone
 
 
 def test_old_voters_are_removed_only_if_they_are_known_and_all_new_ones_vote():
-    def remove(ours=(1001, 1002, 1003), old=(9,), of_ours=False):
+    def remove(new_ids=(1001, 1002, 1003), old=(9,), remove_new=False):
         with Run(of({NAMES[0]: observed_controller(NAMES[0], WITH_OLD)})) as run:
             return run.commands(
                 NAMES[0],
                 operations.remove_voters,
                 quorum=CONTROLLERS[NAMES[0]].quorum,
-                ours=ours,
+                new_ids=new_ids,
                 old=old,
-                of_ours=of_ours,
+                remove_new=remove_new,
             )
 
     with pytest.raises(OperationError, match="1004 are not voters yet"):
-        remove(ours=[1001, 1002, 1003, 1004])
+        remove(new_ids=[1001, 1002, 1003, 1004])
     with pytest.raises(OperationError, match="9 are voters, but are neither"):
         remove(old=[8])
     assert quorum_change(remove(old=[])[-1]) == "remove_from_voters 9"
-    assert remove(ours=[1004], of_ours=True) == []
+    assert remove(new_ids=[1004], remove_new=True) == []

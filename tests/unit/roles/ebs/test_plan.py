@@ -164,8 +164,8 @@ def test_kms_key_steps_are_create_alias_rotation_and_only_those_missing():
         ({"rotation_days": None}, [KmsKeyStep.ROTATION]),
         ({"rotation_days": 90}, [KmsKeyStep.ROTATION]),
         ({"policy": {}}, [KmsKeyStep.POLICY]),
-        ({"policy": {}, "ours": False}, []),
-        ({"rotation_days": 90, "ours": False}, []),
+        ({"policy": {}, "is_managed": False}, []),
+        ({"rotation_days": 90, "is_managed": False}, []),
     ],
 )
 def test_drifted_key_rotation_or_policy_is_corrected(change, steps):
@@ -181,7 +181,7 @@ def test_drifted_key_rotation_or_policy_is_corrected(change, steps):
         ({"manager": "AWS"}, "is an AWS managed key"),
         ({"spec": "RSA_4096"}, "EBS needs a symmetric encryption key"),
         ({"usage": "GENERATE_VERIFY_MAC"}, "EBS needs a symmetric encryption key"),
-        ({"ours": False, "rotation_days": None}, "does not rotate"),
+        ({"is_managed": False, "rotation_days": None}, "does not rotate"),
     ],
 )
 def test_unusable_kms_key_is_refused(change, message):
@@ -197,7 +197,9 @@ def test_ambiguous_or_conflicting_kms_key_is_refused():
         plan_or_refusal(plan_kms_key, *pinned, ObservedKmsKeys(other, by_pin=GOOD))
     )
     assert plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=GOOD)) == [KmsKeyStep.ALIAS]
-    assert plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=replace(GOOD, ours=False))) == []
+    assert (
+        plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=replace(GOOD, is_managed=False))) == []
+    )
     assert "2 keys have this" in str(
         plan_or_refusal(plan_kms_key, *KEY, ObservedKmsKeys(None, (GOOD, other)))
     )

@@ -285,7 +285,7 @@ def test_replacement_instance_is_refused_until_tagged_to_take_over_the_old_volum
     assert after.make_machine_key_wrap_context("main") == before.make_machine_key_wrap_context(
         "main"
     )
-    assert after.ours == before.ours
+    assert after.volumes_by_uuid == before.volumes_by_uuid
     assert load_inventory(tmp_path).nodes["kafka1"].common.hostname == new["PrivateDnsName"]
 
 

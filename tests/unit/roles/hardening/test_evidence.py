@@ -40,10 +40,10 @@ def judged(monkeypatch, seen, dumps=NO_DUMPS, settings=SETTINGS):
         collect_checks_from_modules(vars(checks)), checks.CheckInput("kafka1", settings)
     )
     found = {it.check.id: it.evaluate() for it in bound if it.check.id != "host.recordings"}
-    assert found.pop("host.time").off == ("hardening_time_servers is not set",)
+    assert found.pop("host.time").exemptions == ("hardening_time_servers is not set",)
     assert len(found) == (1 if settings.kernel_unprotected else 6)
-    assert all(item.seen for item in found.values())
-    return {name: [*item.wrong] for name, item in found.items() if item.wrong}
+    assert all(item.evidence for item in found.values())
+    return {name: [*item.findings] for name, item in found.items() if item.findings}
 
 
 def but(**changed):
@@ -85,7 +85,7 @@ def test_swap_key_of_unknown_source_makes_the_check_unknown(monkeypatch):
     seen = replace(RIGHT, mappings={"swap": "unknown key"})
     assert judged(monkeypatch, seen) == {}
     (check,) = bind_checks([checks.check_swap], checks.CheckInput("kafka1", SETTINGS))
-    assert "/dev/dm-1 is unknown" in check.evaluate().unclear[0]
+    assert "/dev/dm-1 is unknown" in check.evaluate().unknown[0]
 
 
 def test_sysctl_missing_from_the_kernel_is_a_finding(monkeypatch):

@@ -61,7 +61,7 @@ def host(tmp_path):
 
 
 def passes(result):
-    return result.seen and not (result.wrong or result.unclear or result.off)
+    return result.evidence and not (result.findings or result.unknown or result.exemptions)
 
 
 def test_host_without_sudo_io_logs_passes(host):
@@ -80,7 +80,7 @@ def test_host_without_sudo_io_logs_passes(host):
 )
 def test_recorded_stdin_of_an_earlier_release_is_a_finding(host, how):
     host.record(f"{DEFAULT}/00/00/0A", **how)
-    (finding,) = host.check().wrong
+    (finding,) = host.check().findings
     assert "1 command of an earlier release from 2023-11-14" in finding
     assert f"{DEFAULT}/00/00/0A" in finding
 
@@ -95,7 +95,7 @@ def test_sudo_sessions_with_encrypted_or_empty_stdin_or_from_other_programs_pass
     host.record(f"{DEFAULT}/6", ["tee", "/etc/strongbox/note"])
     result = host.check()
     assert passes(result)
-    assert result.seen == f"6 sessions in {DEFAULT}"
+    assert result.evidence == f"6 sessions in {DEFAULT}"
 
 
 @pytest.mark.parametrize(
@@ -111,22 +111,22 @@ def test_sudo_sessions_with_encrypted_or_empty_stdin_or_from_other_programs_pass
 def test_each_iolog_dir_in_sudoers_is_searched_once(host, rule, folder):
     host.write("/etc/rules.d/recording", rule)
     host.record(folder)
-    assert "of 1 command " in host.check().wrong[0]
+    assert "of 1 command " in host.check().findings[0]
 
 
 def test_iolog_dir_is_found_in_sudo_rules_from_sssd(host):
     host.write("/etc/nsswitch.conf", "sudoers: files sss\n")
     host.write("/bin/sudo", "#!/bin/sh\necho '    log_input, iolog_dir=/var/io'").chmod(0o755)
     host.record("/var/io/1")
-    assert host.check().wrong
+    assert host.check().findings
     host.write("/bin/sudo", "#!/bin/sh\nexit 1")
-    assert "could be read (sudo -n -ll" in host.check().unclear[0]
+    assert "could be read (sudo -n -ll" in host.check().unknown[0]
 
 
 def test_300_recorded_commands_are_summarized_in_one_short_finding(host):
     for number in range(300):
         host.record(f"{DEFAULT}/{number:03}")
-    (finding,) = host.check().wrong
+    (finding,) = host.check().findings
     assert "300 commands" in finding and len(finding) < 500
 
 
@@ -136,15 +136,15 @@ def test_unsearched_recordings_are_unknown_until_marked_reviewed(host, gap):
     if gap == "log server":
         host.write("/etc/rules.d/remote", "Defaults log_input, log_servers=logs.test:30344")
     limit_s = 0 if gap == "the search stopped" else 600
-    (unclear,) = host.check(limit_s).unclear
+    (unclear,) = host.check(limit_s).unknown
     assert gap in unclear
     reviewed = host.check(limit_s, is_reviewed=True)
-    assert not reviewed.unclear and gap in reviewed.off[0]
+    assert not reviewed.unknown and gap in reviewed.exemptions[0]
 
 
 def test_recorded_input_is_a_finding_even_if_recordings_are_marked_reviewed(host):
     host.record(f"{DEFAULT}/1")
-    assert host.check(is_reviewed=True).wrong
+    assert host.check(is_reviewed=True).findings
 
 
 def test_log_server_without_input_logging_passes(host):
@@ -157,13 +157,13 @@ def test_recorded_stdout_is_a_finding_even_if_stdin_is_empty(host):
     host.record(f"{DEFAULT}/1", "timeout 60 python3 -I -c '…' held /var/lib/secrets", stdin=b"")
     assert passes(host.check())
     host.write(f"{DEFAULT}/1/stdout", gzip.compress(b"a signing key"))
-    assert "input or output of 1 command" in host.check().wrong[0]
+    assert "input or output of 1 command" in host.check().findings[0]
 
 
 def test_symlink_in_the_recordings_folder_makes_the_check_unknown(host):
     host.record("/var/moved/1")
     host.write(f"{DEFAULT}/seq", "1").with_name("00").symlink_to("/var/moved")
-    assert f"{DEFAULT}/00: a link" in host.check().unclear[0]
+    assert f"{DEFAULT}/00: a link" in host.check().unknown[0]
 
 
 def test_documented_cleanup_command_deletes_exactly_the_recordings_that_the_check_reports(host):

@@ -238,9 +238,9 @@ def test_disabled_outdated_broker_is_enabled_and_not_waited_for(nodes, silent, e
     ("on_host", "is_outdated", "waits"),
     [
         ({}, True, True),
-        ({"askable": False}, True, False),
+        ({"is_queryable": False}, True, False),
         ({"internal_port": 19093}, True, False),
-        ({"askable": False}, False, True),
+        ({"is_queryable": False}, False, True),
     ],
 )
 def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_for(
@@ -268,7 +268,7 @@ def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_f
 @pytest.mark.parametrize("state", [{"running": False}, {"silent": True}])
 @pytest.mark.parametrize("is_unlock", [True, False])
 def test_unlock_does_not_wait_for_a_broker_that_lacks_a_store(nodes, monkeypatch, state, is_unlock):
-    unchecked, seen = {}, observed(nodes[NAMES[0]], askable=False, **state)
+    unchecked, seen = {}, observed(nodes[NAMES[0]], is_queryable=False, **state)
     for module in (lifecycle, awaited_services):
         monkeypatch.setattr(module, "get_unchecked_services", lambda: unchecked)
     with Run(answers({NAMES[0]: seen})) as run:
@@ -318,10 +318,10 @@ def test_planning_does_not_wait_for_a_broker_that_cannot_be_probed(
     with Run(answers(dict.fromkeys(NAMES, silent)), executing=False) as run, run.on(NAMES[0]):
         deploy.start_stopped_brokers(nodes, lambda _: due, lambda _: usable, lambda _: False)
     (arguments,) = started
-    assert arguments["askable"] == (usable and not due)
-    found = start_of(silent, nodes, executing=False, askable=arguments["askable"])
-    assert (found != []) == arguments["askable"]
-    assert start_of(silent, nodes, executing=True, askable=arguments["askable"]) != []
+    assert arguments["is_queryable"] == (usable and not due)
+    found = start_of(silent, nodes, executing=False, is_queryable=arguments["is_queryable"])
+    assert (found != []) == arguments["is_queryable"]
+    assert start_of(silent, nodes, executing=True, is_queryable=arguments["is_queryable"]) != []
 
 
 def empty(node: BrokerHost) -> ObservedBroker:
@@ -548,7 +548,7 @@ def taken_over(
     with Run(answers(seen, described()), executing=executing) as run:
         return run.commands(
             NAMES[0], ensure_keystores_loaded, service=KAFKA, hosts=nodes, stores_change=change,
-            differs=lambda *_: pytest.fail("the process tells what it uses"),
+            find_mismatch=lambda *_: pytest.fail("the process tells what it uses"),
         )  # fmt: skip
 
 

@@ -101,39 +101,41 @@ def test_replicas_that_share_a_rack_are_a_finding():
     found = evaluate_rack_placement(
         cluster_report(RACKS, (1, 2, 3), (1, 2, 4), (1,), (1, 2, 3, 4), (4, 1)), RACKS
     )
-    assert found.wrong == [
+    assert found.findings == [
         "replicas share a rack in 2 partitions (t-1, t-4): run `strongbox run move-partitions`"
     ]
 
 
 def test_check_uses_live_racks_and_the_declared_rack_of_a_stopped_broker():
-    assert evaluate_rack_placement(cluster_report(RACKS | {2: "a", 4: "b"}, (1, 2, 3)), RACKS).wrong
+    assert evaluate_rack_placement(
+        cluster_report(RACKS | {2: "a", 4: "b"}, (1, 2, 3)), RACKS
+    ).findings
     passed = evaluate_rack_placement(cluster_report({1: "a", 2: "b"}, (1, 2, 3)), RACKS)
-    assert passed.wrong == [] and passed.seen
+    assert passed.findings == [] and passed.evidence
 
 
 def test_a_live_broker_that_has_not_restarted_with_its_rack_is_a_finding():
     found = evaluate_rack_placement(cluster_report({1: "a", 2: "b", 3: ""}, (1, 2, 3)), RACKS)
-    assert found.wrong[0].startswith("the brokers with these IDs run without a rack: 3")
+    assert found.findings[0].startswith("the brokers with these IDs run without a rack: 3")
 
 
 def test_replica_on_a_removed_broker_is_a_finding_and_counts_towards_no_rack():
-    (gone,) = evaluate_rack_placement(cluster_report(RACKS, (1, 2, 99)), RACKS).wrong
+    (gone,) = evaluate_rack_placement(cluster_report(RACKS, (1, 2, 99)), RACKS).findings
     assert "neither running nor in the inventory: 99" in gone
     assert (
         "share a rack in 1 partition"
-        in evaluate_rack_placement(cluster_report(RACKS, (1, 4, 99)), RACKS).wrong[1]
+        in evaluate_rack_placement(cluster_report(RACKS, (1, 4, 99)), RACKS).findings[1]
     )
 
 
 @pytest.mark.parametrize("partitions", [[(1, 2, 3)], [(1,)], []])
 def test_a_single_rack_is_a_finding(partitions):
     racks = dict.fromkeys(RACKS, "a")
-    (wrong,) = evaluate_rack_placement(cluster_report(racks, *partitions), racks).wrong
+    (wrong,) = evaluate_rack_placement(cluster_report(racks, *partitions), racks).findings
     assert "at least two racks" in wrong
 
 
 def test_rack_check_does_not_pass_without_broker_data():
     with pytest.raises(InspectionError, match="timed out"):
         evaluate_rack_placement(ClusterReport(None, problem="timed out"), RACKS)
-    assert not evaluate_rack_placement(cluster_report({}, (1, 2, 3)), RACKS).seen
+    assert not evaluate_rack_placement(cluster_report({}, (1, 2, 3)), RACKS).evidence

@@ -135,7 +135,7 @@ def test_plaintext_despite_the_refusal_has_every_partition_read(verify):
     result = evaluate_stored_records(
         load(), survey, verify.baseline, lambda rounds: [[], [*map(verify._search, rounds[1][0])]]
     )
-    assert result.wrong and "889 unread records" in result.unclear[0]
+    assert result.findings and "889 unread records" in result.unknown[0]
 
 
 def test_silent_broker_vouches_for_nothing_but_loses_no_progress(verify):

@@ -50,7 +50,7 @@ def test_framing_of_encrypted_messages_passes():
 def test_only_values_with_a_message_count_as_evidence():
     result = evaluate_message_encryption(_declare(), _ENCRYPTED, [])
     assert f"{sum(_MAGIC in value for _, value in _ENCRYPTED)} encrypted records" in str(
-        result.seen
+        result.evidence
     )
 
 

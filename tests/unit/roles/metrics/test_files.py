@@ -214,7 +214,7 @@ def test_certificate_validity_is_exported_as_metrics(tmp_path, kind):
     now = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
     authorities, keyring = make_cluster(now)
     spec = certificate_profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
-    issuer = authorities.get_host_cert_issuer(spec.authority, now)
+    issuer = authorities.get_host_cert_issuer(spec.ca_name, now)
     made = keyring.issue_certificate(spec, issuer, YEAR, now)
     tls, metrics_file = tmp_path / "tls", tmp_path / "certificates.prom"
     tls.mkdir()

@@ -89,7 +89,7 @@ def test_reassignment_completes_despite_a_failed_metadata_request(
 ) -> None:
     """The request fails right after the last partition has begun to move."""
     kafka = Kafka(monkeypatch)
-    wanted, seen = DesiredPlacement(NAMES, off=[1]), admin_client.fetch_assignment(kafka.relay)
+    wanted, seen = DesiredPlacement(NAMES, draining=[1]), admin_client.fetch_assignment(kafka.relay)
     found = MoveAssessment(wanted, seen, {ORDERS: (2,)}, LeftoverThrottles((), (), ()))
     kafka.fails_next = {METADATA}
     assert [*executor.execute_reassignment(kafka.relay, found)] == []
@@ -100,7 +100,7 @@ def test_reassignment_completes_despite_a_failed_metadata_request(
 def test_reassignment_survives_a_request_that_fails_after_minutes(monkeypatch, request_key):
     """A connection that a jump host drops silently is noticed only at the call's time limit."""
     kafka = Kafka(monkeypatch)
-    wanted, seen = DesiredPlacement(NAMES, off=[1]), admin_client.fetch_assignment(kafka.relay)
+    wanted, seen = DesiredPlacement(NAMES, draining=[1]), admin_client.fetch_assignment(kafka.relay)
     found = MoveAssessment(wanted, seen, {ORDERS: (2,)}, LeftoverThrottles((), (), ()))
     usual = kafka.answers[request_key]
 
@@ -117,7 +117,7 @@ def test_reassignment_survives_a_request_that_fails_after_minutes(monkeypatch, r
 def test_no_reassignment_begins_during_an_urgent_run(monkeypatch: pytest.MonkeyPatch) -> None:
     kafka = Kafka(monkeypatch)
     monkeypatch.setattr(executor, "may_urgent_run_be_active", lambda _: kafka.now < 400)
-    wanted, seen = DesiredPlacement(NAMES, off=[1]), admin_client.fetch_assignment(kafka.relay)
+    wanted, seen = DesiredPlacement(NAMES, draining=[1]), admin_client.fetch_assignment(kafka.relay)
     found = MoveAssessment(wanted, seen, {ORDERS: (2,)}, LeftoverThrottles((), (), ()))
     lines = executor.execute_reassignment(kafka.relay, found)
     assert next(lines).endswith("waiting for another run to end") and kafka.replicas == [1]

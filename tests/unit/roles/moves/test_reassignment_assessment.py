@@ -53,7 +53,7 @@ def seen(**other: Any) -> MoveAssessment:
     [
         (FOUND, DesiredPlacement(NAMES), None),
         (seen(addresses=THREE), DesiredPlacement(NAMES), "kafka4: Kafka is not running"),
-        (seen(addresses=THREE), DesiredPlacement(NAMES, off=[4]), None),
+        (seen(addresses=THREE), DesiredPlacement(NAMES, draining=[4]), None),
         (
             replace(FOUND, left=LeftoverThrottles((), (), [4])),
             DesiredPlacement(NAMES),
@@ -61,26 +61,26 @@ def seen(**other: Any) -> MoveAssessment:
         ),
         (
             replace(FOUND, left=LeftoverThrottles((), (), [4])),
-            DesiredPlacement(NAMES, off=[4]),
+            DesiredPlacement(NAMES, draining=[4]),
             None,
         ),
         (
             FOUND,
-            DesiredPlacement(NAMES, off=[3, 4]),
+            DesiredPlacement(NAMES, draining=[3, 4]),
             "orders: 2 brokers would be left for 3 replicas: keep more brokers, or declare fewer",
         ),
-        (FOUND, DesiredPlacement(NAMES, off=[2, 3, 4]), "to one broker is not supported"),
+        (FOUND, DesiredPlacement(NAMES, draining=[2, 3, 4]), "to one broker is not supported"),
         (
             seen(partitions={TopicPartition("__consumer_offsets", 0): ReplicaSet((1, 2, 3), 0)}),
-            DesiredPlacement(NAMES, off=[3, 4]),
+            DesiredPlacement(NAMES, draining=[3, 4]),
             "internal topics keep their replication factor",
         ),
         (
             FOUND,
-            DesiredPlacement(NAMES, copies={"orders": 5}),
+            DesiredPlacement(NAMES, replication_factors={"orders": 5}),
             "4 brokers would be left for 5 replicas",
         ),
-        (FOUND, DesiredPlacement(NAMES, copies={"not-made-yet": 5}), None),
+        (FOUND, DesiredPlacement(NAMES, replication_factors={"not-made-yet": 5}), None),
         (
             seen(leaders={}),
             DesiredPlacement(NAMES),
@@ -171,5 +171,5 @@ def test_log_dirs_of_adopted_old_brokers_are_not_rebalanced() -> None:
     [(2, ["topic orders gets fewer replicas: 2 (so far: 3)"]), (3, []), (4, [])],
 )
 def test_only_a_lower_replication_factor_is_pointed_out(factor, lines):
-    wanted = DesiredPlacement(NAMES, copies={"orders": factor})
+    wanted = DesiredPlacement(NAMES, replication_factors={"orders": factor})
     assert list_lower_replication_factors(replace(FOUND, wanted=wanted)) == lines

@@ -74,7 +74,7 @@ def test_update_keeps_its_date_while_an_incomplete_list_omits_it(monkeypatch, li
 
     old = f"missing since {day(40)}: curl, vim"
     partial = check(PendingUpdates([*listed, "zip"], problem="Failed to fetch"), [old])
-    assert partial.wrong or partial.unclear
+    assert partial.findings or partial.unknown
     assert partial.baseline == [f"{old}; missing since {TODAY}: zip"]
-    assert check(PendingUpdates(["vim"]), partial.baseline).wrong
+    assert check(PendingUpdates(["vim"]), partial.baseline).findings
     assert check(PendingUpdates(), partial.baseline).baseline == []

@@ -50,8 +50,8 @@ def check(tmp_path, monkeypatch):
 def test_kernel_update_stays_pending_after_a_reboot_into_an_older_kernel(check, path):
     before = "missing since 2020-01-01: linux-image-amd64"
     releases = ("6.1.0-8-amd64", "6.1.0-9-amd64", "6.1.0-11-rt-amd64")
-    assert not check({path.format(release): "" for release in releases}, before).wrong
-    (finding,) = check({path.format("6.1.0-10-amd64"): ""}, before).wrong
+    assert not check({path.format(release): "" for release in releases}, before).findings
+    (finding,) = check({path.format("6.1.0-10-amd64"): ""}, before).findings
     assert "the boot into kernel 6.1.0-10-amd64" in finding and "boot loader" in finding
 
 
@@ -72,6 +72,6 @@ def test_restart_of_any_unit_with_a_replaced_library_is_pending(check, mapping, 
         "proc/7/cgroup": "0::/system.slice/ssh.service\n",
     }
     first = check(process)
-    assert not first.wrong and ("the restart of ssh.service" in first.seen) == is_pending
+    assert not first.findings and ("the restart of ssh.service" in first.evidence) == is_pending
     later = check({}, "missing since 2020-01-01: the restart of ssh.service")
-    assert ["--patch-reboot" in line for line in later.wrong] == [True] * is_pending
+    assert ["--patch-reboot" in line for line in later.findings] == [True] * is_pending

@@ -28,7 +28,7 @@ def line(days_ago):
 def found(folder, **settings):
     declared = RedactionSettings(log_days=90, log_files=2, **settings)
     check = log_retention_evidence.check_retention_against_baseline
-    return [*check("kafka1", str(folder), declared, ()).wrong]
+    return [*check("kafka1", str(folder), declared, ()).findings]
 
 
 def test_retention_is_too_short_only_for_a_log_that_lost_rotated_files(folder):
@@ -74,20 +74,22 @@ def test_raising_the_limit_does_not_end_a_finding_before_the_period_is_covered(f
     result = verify(folder, (0, 5, 40), log_files=2)
     for _ in range(2):
         result = verify(folder, (), log_files=20, before=result.baseline)
-        assert "fails until it does" in result.wrong[0]
-    assert not verify(folder, (), log_files=20, before=result.baseline, log_days=30).wrong
+        assert "fails until it does" in result.findings[0]
+    assert not verify(folder, (), log_files=20, before=result.baseline, log_days=30).findings
 
 
 def test_loss_is_found_if_the_limit_was_raised_before_the_next_verification(folder):
     first = verify(folder, (0, 40), log_files=2)
-    assert not first.wrong and not verify(folder, (), log_files=2, before=first.baseline).wrong
-    assert verify(folder, (0, 1, 2), log_files=20, before=first.baseline).wrong
+    assert (
+        not first.findings and not verify(folder, (), log_files=2, before=first.baseline).findings
+    )
+    assert verify(folder, (0, 1, 2), log_files=20, before=first.baseline).findings
     of_other_service = [item.replace(str(folder), "/other") for item in first.baseline]
-    assert not verify(folder, (), log_files=20, before=of_other_service).wrong
+    assert not verify(folder, (), log_files=20, before=of_other_service).findings
 
 
 def test_files_beyond_a_lowered_limit_do_not_hide_a_loss(folder):
-    assert verify(folder, (0, 1, 2, 100), log_files=2).wrong
+    assert verify(folder, (0, 1, 2, 100), log_files=2).findings
 
 
 def forecast(folder, monkeypatch, days, log_files=10):
@@ -97,7 +99,7 @@ def forecast(folder, monkeypatch, days, log_files=10):
     warnings, settings = [], RedactionSettings(log_days=365, log_files=log_files, log_file_mib=1)
     monkeypatch.setattr("pyinfra.logger.warning", warnings.append)
     result = checks.check_log_retention.judge(checks.CheckInput("kafka1", str(folder), settings))
-    assert not result.wrong and ("grows by" in str(result.seen)) == bool(warnings)
+    assert not result.findings and ("grows by" in str(result.evidence)) == bool(warnings)
     return "".join(warnings)
 
 

@@ -38,19 +38,19 @@ def test_retired_or_unknown_ca_keys_left_in_the_key_service_are_findings(tmp_pat
     for cluster in (CLUSTER, f"{CLUSTER}-test"):
         ca.service.create(f"strongbox_{cluster}_cluster-g9_0", KeyType.EC_P256)
     found = ca.check()
-    _, retired, unknown = found.wrong
+    _, retired, unknown = found.findings
     assert "retired CA cluster-g1" in retired and retired.endswith(ca.service.destroy_command(old))
     assert "cluster-g9_0" in unknown and "belongs to no CA" in unknown
-    assert found.seen.count == 2 and not found.unclear
+    assert found.evidence.count == 2 and not found.unknown
 
 
 def test_unused_old_key_settings_are_findings(tmp_path, hsm, aws):
     Ca(tmp_path, hsm).init()
-    (files,) = Ca(tmp_path, hsm, tls_ca_old_key_files=True).check().wrong
+    (files,) = Ca(tmp_path, hsm, tls_ca_old_key_files=True).check().findings
     assert files.startswith("tls_ca_old_key_files") and files.endswith("remove this setting")
-    (old,) = Ca(tmp_path, hsm, tls_ca_old_key_services=[aws]).check().wrong
+    (old,) = Ca(tmp_path, hsm, tls_ca_old_key_services=[aws]).check().findings
     assert old.startswith("AWS KMS") and old.endswith("remove it from tls_ca_old_key_services")
-    assert not Ca(tmp_path, aws, tls_ca_old_key_services=[hsm]).check().wrong
+    assert not Ca(tmp_path, aws, tls_ca_old_key_services=[hsm]).check().findings
 
 
 def test_hsm_public_key_that_does_not_match_the_ca_is_a_finding(tmp_path, hsm):
@@ -60,7 +60,7 @@ def test_hsm_public_key_that_does_not_match_the_ca_is_a_finding(tmp_path, hsm):
     path.write_bytes(kept)
     ca.service._find_key_object(pkcs11.ObjectClass.PUBLIC_KEY, name).destroy()
     softhsm.import_key(ca.service, name, outside, ["public"])
-    (wrong,) = ca.check().wrong
+    (wrong,) = ca.check().findings
     assert wrong.startswith("cluster-g1") and "does not match the CA certificate" in wrong
 
 
@@ -72,10 +72,10 @@ def test_imported_vault_key_is_a_finding_even_after_rotation(tmp_path, transit, 
     vault.as_printed(bao, ca.service.destroy_command(name), tmp_path)
     material = outside.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
     vault.import_key(bao, name, "ecdsa-p256", material)
-    (wrong,) = ca.check().wrong
+    (wrong,) = ca.check().findings
     assert "was imported" in wrong
     bao.call(f"transit/keys/{name}/rotate")
-    (wrong,) = ca.check().wrong
+    (wrong,) = ca.check().findings
     assert "was rotated in Vault" in wrong
 
 
@@ -90,7 +90,7 @@ def test_vault_key_restored_from_a_backup_is_a_finding(tmp_path, transit, bao, h
     backup["policy"] |= {"exportable": False, "allow_plaintext_backup": False, **history}
     edited = base64.b64encode(json.dumps(backup).encode()).decode()
     bao.call(f"transit/restore/{name}", backup=edited, force=True)
-    (wrong,) = ca.check().wrong
+    (wrong,) = ca.check().findings
     assert "was restored from a backup" in wrong
 
 
@@ -101,12 +101,12 @@ def test_soft_deleted_vault_ca_key_is_a_finding_with_a_working_restore_command(
     ca = Ca(tmp_path, transit).init()
     key = f"transit/keys/{ca.current.reference.name}"
     bao.call(f"{key}/soft-delete", "DELETE")
-    (wrong,) = ca.check().wrong
+    (wrong,) = ca.check().findings
     assert "is soft-deleted" in wrong
     with refused("is soft-deleted"):
         ca.issue()
     vault.as_printed(bao, wrong.split("`")[1], tmp_path)
-    assert not ca.check().wrong
+    assert not ca.check().findings
     ca.issue()
 
 
@@ -115,8 +115,8 @@ def test_a_dry_run_of_the_check_signs_nothing(tmp_path, service, monkeypatch):
     ca = Ca(tmp_path, service).init()
     monkeypatch.setattr(ca.service, "sign", lambda *_: pytest.fail("signed"))
     found = check_ca_keys_not_exportable(ca.settings, CLUSTER, dry=True)
-    assert not found.wrong
-    assert len(found.unclear) == (2 if "pkcs11" in service else 0) == 2 - found.seen.count
+    assert not found.findings
+    assert len(found.unknown) == (2 if "pkcs11" in service else 0) == 2 - found.evidence.count
 
 
 @pytest.mark.parametrize(

@@ -18,4 +18,4 @@ from strongbox.roles.tls import checks
 )
 def test_clock_offset_beyond_the_tolerance_is_a_finding(monkeypatch, ahead, wrong):
     monkeypatch.setattr(checks, "get_clock_offset", lambda *_: ahead)
-    assert checks.check_clock.judge(SimpleNamespace(name="kafka1")).wrong == wrong
+    assert checks.check_clock.judge(SimpleNamespace(name="kafka1")).findings == wrong

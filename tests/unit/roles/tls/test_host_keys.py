@@ -19,7 +19,7 @@ from tests.support.pki.tls import CLUSTER, NOW, YEAR, make_cluster
 
 CAS, KEYRING = make_cluster()
 SPEC = certificate_profiles.client(CLUSTER, "orders")
-ISSUER = CAS.get_host_cert_issuer(SPEC.authority, NOW)
+ISSUER = CAS.get_host_cert_issuer(SPEC.ca_name, NOW)
 KEY = private_keys.generate_private_key(KeyType.EC_P256)
 
 

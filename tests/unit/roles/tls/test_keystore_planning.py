@@ -86,15 +86,15 @@ def test_expired_certificate_is_reissued_together_with_the_truststore(
         certificate_profiles.broker_internal("payments", "kafka1"),
     )
     issuer, base, day = (
-        authorities.get_host_cert_issuer(spec.authority, NOW),
+        authorities.get_host_cert_issuer(spec.ca_name, NOW),
         "/tls/internal",
         YEAR / 365,
     )
     made = keyring.issue_certificate(spec, issuer, day, NOW)
-    successor, key = make_authority(spec.authority, 2)
+    successor, key = make_authority(spec.ca_name, 2)
     keyring._keys[successor.key_path] = key
     generations = {
-        spec.authority: (issuer, replace(successor, stage=cluster_cas.RotationStage.ANNOUNCED))
+        spec.ca_name: (issuer, replace(successor, stage=cluster_cas.RotationStage.ANNOUNCED))
     }
     authorities = with_anchor(
         replace(authorities, generations=generations), tmp_path / "ca/payments"

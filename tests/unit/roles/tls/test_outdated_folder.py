@@ -18,9 +18,9 @@ DEPLOYED = broker_internal(CLUSTER, "kafka1", ["10.0.0.2", "::2"])
 
 def _renew(spec=DEPLOYED, age=80, is_foreign=False):
     cas, keyring = make_cluster(NOW)
-    issuer = cas.generations[spec.authority][0]
+    issuer = cas.generations[spec.ca_name][0]
     leaf = keyring.issue_certificate(spec, issuer, 90 * DAY, NOW).certificate
-    ca = make_cluster(NOW - DAY)[0].generations[spec.authority][0] if is_foreign else issuer
+    ca = make_cluster(NOW - DAY)[0].generations[spec.ca_name][0] if is_foreign else issuer
     wanted = DesiredStore(DECLARED, ca.certificate, (), (), YEAR, 0.3)
     return keep_deployed_settings(ObservedStore(True, (leaf,)), wanted, NOW + age * DAY)
 
@@ -40,8 +40,7 @@ def test_foreign_expired_or_another_hosts_certificate_supplies_nothing(shown):
 
 def test_trusted_cas_are_the_hosts_unless_it_has_none():
     declared, deployed = (
-        make_cluster(it)[0].generations[DECLARED.authority][0].certificate
-        for it in (NOW, NOW - DAY)
+        make_cluster(it)[0].generations[DECLARED.ca_name][0].certificate for it in (NOW, NOW - DAY)
     )
     wanted = replace(DesiredStore(DECLARED, declared, (), (), YEAR, 0.3), trusted=(declared,))
     seen = ObservedStore(trusted=(deployed,))

@@ -422,7 +422,7 @@ specs = st.builds(
     st.sampled_from(["kafka1", "kafka2"]),
     st.sets(st.sampled_from(["10.0.0.1", "10.0.0.2", "fd00::1"])),
     st.sets(st.sampled_from(["lb", "other"])),
-).map(lambda spec: replace(spec, authority=CaName.CLUSTER)) | st.sampled_from(
+).map(lambda spec: replace(spec, ca_name=CaName.CLUSTER)) | st.sampled_from(
     [SPEC, certificate_profiles.operator(CLUSTER, "admin")]
 )
 chosen = st.sampled_from(AUTHORITIES)

@@ -202,7 +202,7 @@ def test_check_finds_a_missed_revocation_an_unloaded_list_and_a_stale_crl(site, 
         monkeypatch.setattr(revocation_check, "poll", lambda *_: range(3))
         monkeypatch.setattr(revocation_check, "get_revocation_plan", lambda *_: plan)
         declared = revocation_check.CheckInput(site.scope, SimpleNamespace(name="b", stores={}))
-        return " ".join(revocation_check.check_revoked_certificates.judge(declared).wrong)
+        return " ".join(revocation_check.check_revoked_certificates.judge(declared).findings)
 
     assert find() == ""
     assert "is stale" in find(NOW + 2 * DAY)
@@ -251,7 +251,7 @@ def test_linked_list_is_refused_and_a_damaged_hosts_list_is_repaired(site):
 def test_issue_time_is_exact_also_in_a_cas_first_hour(minutes, days):
     (cas, keyring), spec = make_cluster(NOW), certificate_profiles.client(CLUSTER, "orders")
     at = NOW + datetime.timedelta(minutes=minutes)
-    leaf = keyring.issue_certificate(spec, cas.generations[spec.authority][0], days * DAY, at)
+    leaf = keyring.issue_certificate(spec, cas.generations[spec.ca_name][0], days * DAY, at)
     assert revoked_certificates.identify_certificate(leaf.certificate)[2] == int(at.timestamp())
 
 

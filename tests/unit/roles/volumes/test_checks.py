@@ -56,7 +56,7 @@ def check_key_tests(volume, tmp_path, monkeypatch):
     host = Mock(luks_volumes=[volume.keys], custody=lambda: volume.custody)
     host.records_dir, host.trust_folder = tmp_path / "custody", tmp_path
     declared = checks.CheckInput("zk1", {"zk1": host}, "", Mock(), 30)
-    return lambda: checks.check_key_tests.judge(declared).wrong
+    return lambda: checks.check_key_tests.judge(declared).findings
 
 
 @pytest.mark.parametrize("purpose", Purpose)

@@ -58,7 +58,7 @@ def test_ebs_volume_under_another_kms_key_than_declared_is_a_finding(
     )
     host = Mock(settings=Mock(layout={"main": Mock(encryption="ebs", ebs_volume="vol-1")}))
     found = evidence.check_ebs_kms_keys("kafka1", host, declared)
-    assert [line.partition(": run")[0] for line in found.wrong] == [wrong] * bool(wrong)
+    assert [line.partition(": run")[0] for line in found.findings] == [wrong] * bool(wrong)
 
 
 def on_this_machine(question):

@@ -59,7 +59,7 @@ def taken_over(*differences):
         return run.commands(
             NAMES[0], ensure_keystores_loaded, service=ZOOKEEPER, hosts=ENSEMBLE,
             stores_change=False,
-            differs=lambda _name, _patience_s: left.pop(0),
+            find_mismatch=lambda _name, _patience_s: left.pop(0),
         )  # fmt: skip
 
 
@@ -82,15 +82,17 @@ def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, ru
     seen = {name: observed_server(name) for name in NAMES}
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
-        commands = ensure_keystores_loaded._inner(**step, differs=lambda *_: "an old certificate")
+        commands = ensure_keystores_loaded._inner(
+            **step, find_mismatch=lambda *_: "an old certificate"
+        )
         _nothing, _restart, failing_wait = islice(commands, 3)
         computed = get_run_state().computed
     seen[NAMES[0]] = replace(observed_server(NAMES[0], stores="f" * 64), running=running)
     with Run(of(seen)) as run:
         get_run_state().computed = computed  # the retry is in the same run
-        _start, wait = run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None)
+        _start, wait = run.commands(NAMES[0], ensure_keystores_loaded, **step, find_mismatch=None)
         assert wait == failing_wait.get_raw_value()
-        assert run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None) == []
+        assert run.commands(NAMES[0], ensure_keystores_loaded, **step, find_mismatch=None) == []
 
 
 def test_the_leader_restarts_last(monkeypatch):

@@ -109,9 +109,9 @@ OPTIONS = {"service.options"}
         (odd("link"), {"files.links"}),
         (odd("special"), {"files.special"}),
         (odd("setid"), {"files.setid"}),
-        (at("guard", to={"status": 1, "said": "strongbox guard: a plain folder"}),
+        (at("guard", to={"status": 1, "message": "strongbox guard: a plain folder"}),
          {"volumes.encrypted"}),
-        (at("guard", to={"status": 1, "said": ""}), {"volumes.encrypted"}),
+        (at("guard", to={"status": 1, "message": ""}), {"volumes.encrypted"}),
         (at("unit", "UnitFileState", to="disabled"), {"service.runs"}),
         (at("unit", "DropInPaths", to="/etc/x.conf"), {"service.unit"}),
         (at("unit", "NeedDaemonReload", to="yes"), {"service.unit"}),
@@ -224,7 +224,7 @@ def test_dynamic_broker_config_that_differs_from_the_declared_one_is_a_finding(
         "sudo kafka-cli configs --alter --entity-type brokers --entity-name 3 "
         f"--delete-config {name}"
     )
-    assert judged.wrong == [expected] * is_wrong
+    assert judged.findings == [expected] * is_wrong
 
 
 def test_connect_workers_are_checked_against_their_own_cve_list():
@@ -237,8 +237,11 @@ def test_connect_workers_are_checked_against_their_own_cve_list():
         check_known_cves.judge(declared(unit=unit, identities={}), host_state(state))
         for unit in ("kafka", "kafka-connect")
     )
-    assert broker.wrong
-    assert (worker.wrong, str(worker.seen)) == ([], f"connect 3.9.2; list of {cve_advisories.DATE}")
+    assert broker.findings
+    assert (worker.findings, str(worker.evidence)) == (
+        [],
+        f"connect 3.9.2; list of {cve_advisories.DATE}",
+    )
 
 
 @pytest.mark.parametrize(
@@ -367,4 +370,4 @@ def test_undeclared_dynamic_config_is_a_finding(monkeypatch):
     monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: entries)
     declared = MagicMock(broker=MagicMock(id=3, properties={}))
     judged = broker_checks.check_no_security_overrides.judge(declared, {})
-    assert ["and is not declared" in line for line in judged.wrong] == [True]
+    assert ["and is not declared" in line for line in judged.findings] == [True]

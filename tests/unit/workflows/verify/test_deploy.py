@@ -81,7 +81,7 @@ def test_well_formed_responses_leave_no_check_unknown(monkeypatch):
         (STATE, [{}]),
         (STATE, {}),
         (STATE, [answer() | {"met": {"let_in": "maybe", "why": ""}}]),
-        (STATE, [answer() | {"other": {"let_in": True, "why": "", "authority": "undeclared"}}]),
+        (STATE, [answer() | {"other": {"let_in": True, "why": "", "ca_name": "undeclared"}}]),
         ({}, ASKED),
         ({"paths": 1, "process": "?"}, ASKED),
         (STATE | {"versions": ["x"]}, ASKED),

@@ -126,7 +126,7 @@ def test_probe_based_checks_do_not_pass_on_missing_or_empty_host_data(tmp_path):
 def test_role_checks_do_not_pass_on_missing_or_empty_host_data(tmp_path, monkeypatch, blank):
     def answer(question, *_, **__):
         asked = question.arguments.get("asked")
-        return asked.blank if blank and asked else None
+        return asked.on_new_host if blank and asked else None
 
     for name in ("get_cached_or_query", "query_fresh_before_change", "query_uncached"):
         real = getattr(fact_cache, name)
@@ -177,7 +177,7 @@ def best_report(declared, monkeypatch):
     """The report of a cluster on which every check that runs passes."""
 
     def passing(claim):
-        return claim if claim.off else RoleCheck(claim.check, list, "seen")
+        return claim if claim.disabled_by else RoleCheck(claim.check, list, "seen")
 
     def judged(checks, host, *_):
         return [CheckAnswer(it.check, host.name, CheckOutcome.HOLDS, ("seen",)) for it in checks

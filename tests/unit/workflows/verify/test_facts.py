@@ -56,10 +56,10 @@ def test_override_of_another_unit_is_a_finding(monkeypatch, shown, finding):
         other_units={NAME: f"{UNITS}/{NAME}"}, managed=[ManagedFile(OWN, b"", "root", "root")]
     )
     state = host_state(seen())
-    assert process_checks.check_systemd_unit.judge(expected, state).unclear
+    assert process_checks.check_systemd_unit.judge(expected, state).unknown
     state = replace(state, other_units={NAME: collect_state._inspect_other_unit(NAME)})
     result = process_checks.check_systemd_unit.judge(expected, state)
-    assert [it.startswith(f"{NAME}: {finding}") for it in result.wrong] == [True] * bool(finding)
+    assert [it.startswith(f"{NAME}: {finding}") for it in result.findings] == [True] * bool(finding)
 
 
 def test_controller_is_asked_for_its_settings_and_loggers(tmp_path):
@@ -85,7 +85,7 @@ def test_controller_reports_only_the_settings_for_its_own_id(tmp_path, monkeypat
     monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: entries)
     expected = hosts(tmp_path, ("controllers", "brokers"))
     result = broker_checks.check_no_security_overrides.judge(expected["controllers1"], None)
-    assert [it.split()[-1] for it in result.wrong] == [it.name for it in entries[:2]]
+    assert [it.split()[-1] for it in result.findings] == [it.name for it in entries[:2]]
 
 
 @pytest.mark.parametrize("is_takeover", [False, True])

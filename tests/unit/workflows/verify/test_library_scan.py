@@ -105,7 +105,7 @@ def test_hosts_with_the_same_jars_are_scanned_once(site, tmp_path):
 
 
 def test_library_check_is_switched_off_unless_evidence_scanner_is_set():
-    assert check_library_cves.off(declared()) == "evidence_scanner is not set"
+    assert check_library_cves.disabled_by(declared()) == "evidence_scanner is not set"
 
 
 def test_scanner_command_without_the_sbom_placeholder_is_refused():

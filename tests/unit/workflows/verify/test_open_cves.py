@@ -125,6 +125,6 @@ def test_unpatched_java_is_a_cve_finding_unless_the_base64_intrinsic_is_off(
     state = seen()
     state["process"]["arguments"] = [*(f"-XX:{sign}UseBASE64Intrinsics" for sign in flags), START]
     state["versions"] |= {"java": java} if java else {}
-    findings = check_known_cves.judge(declared(), host_state(state)).wrong
+    findings = check_known_cves.judge(declared(), host_state(state)).findings
     is_open = is_affected and flags != ["-"]
     assert ["CVE-2026-114938" in line for line in findings] == [True] * is_open

@@ -66,7 +66,7 @@ def test_strict_listener_refuses_plaintext_foreign_certificates_and_weak_tls(ide
     assert not answer.met.let_in
     assert not answer.plain.let_in
     assert not answer.other.let_in
-    assert answer.other.authority == "zookeeper"
+    assert answer.other.ca_name == "zookeeper"
     assert answer.old == answer.weak == ""
 
 
@@ -300,4 +300,4 @@ def test_port_scan_works_through_a_host_call(identities):
     with listener(strict(identities)) as target:
         (scan,) = call_locally(host_call(peer_tls_port_scan.scan_peer_ports, stores, [target]))
     assert x509.load_der_x509_certificate(scan.met.certificate)
-    assert (scan.met.let_in, scan.other.let_in, scan.other.authority) == (False, False, "zookeeper")
+    assert (scan.met.let_in, scan.other.let_in, scan.other.ca_name) == (False, False, "zookeeper")

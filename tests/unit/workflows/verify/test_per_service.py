@@ -59,7 +59,7 @@ def test_check_is_unknown_if_one_service_has_no_evidence_although_the_other_pass
         "kafka": lambda: CheckResult((), "a file"),
         UNIT: lambda: CheckResult((), PassEvidence(0, "no file")),
     })  # fmt: skip
-    assert result.unclear == [f"{UNIT}: nothing to check was found: no file"]
+    assert result.unknown == [f"{UNIT}: nothing to check was found: no file"]
 
 
 @pytest.mark.parametrize("is_only_host", [False, True])

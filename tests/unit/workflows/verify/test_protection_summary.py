@@ -63,7 +63,7 @@ def screen(report):
 
 
 def unticked(report):
-    text = screen(replace(report, texts=(), risks=()))  # their sections are slow to render
+    text = screen(replace(report, frameworks=(), risks=()))  # their sections are slow to render
     return {title for title in TITLES if f"{title} ✓" not in text}
 
 
@@ -115,7 +115,7 @@ def test_server_outside_the_inventory_unticks_lines_links_and_requirements(luks,
 
 def _list_requirement_outcomes(report):
     checks = [*{it.check for it in report.answers}]
-    by_framework = map_checks_to_requirements(report.texts, checks)
+    by_framework = map_checks_to_requirements(report.frameworks, checks)
     return report.worst_outcome_per_requirement(it for of in by_framework.values() for it in of)
 
 

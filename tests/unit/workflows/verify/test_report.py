@@ -131,7 +131,7 @@ def test_report_maps_requirements_to_checks_and_shows_accepted_weaker_settings()
     paths = inspected(paths={})
     found = VerificationReport.from_results(
         "payments",
-        {"kafka1": declared(weaker=[choice], accepted=why, texts=["nis2", "hipaa"])},
+        {"kafka1": declared(weaker=[choice], accepted=why, frameworks=["nis2", "hipaa"])},
         {"kafka1": paths}, FOUND[::2], NOW,
     )  # fmt: skip
     (shown,) = json.loads(found.as_json())["requirements"]

@@ -43,7 +43,7 @@ def test_certificate_must_contain_the_advertised_host_name():
         CLUSTER, "kafka1.test", (), ("kafka.bank.test",)
     )
     scan["met"]["certificate"] = certificate(spec)
-    assert outcomes(scan, scan, replace(listener, authority="clients")) == {}
+    assert outcomes(scan, scan, replace(listener, ca_name="clients")) == {}
 
 
 def test_certificate_must_contain_the_listeners_server_name_if_set():
@@ -66,7 +66,7 @@ def test_certificate_must_contain_the_listeners_server_name_if_set():
     ],
 )
 def test_issuer_check_with_an_external_ca_follows_chain_validation(roots, untrusted, outcome):
-    cluster = hosts(replace(LISTENER, authority="clients"))
+    cluster = hosts(replace(LISTENER, ca_name="clients"))
     cluster["kafka1"] = replace(cluster["kafka1"], external_roots={"clients": roots})
     assert [target.roots for target in evaluate.list_ports_to_scan(cluster, "zk1")] == [roots]
     looked = {"zk1": HostInspection(wire=scans(answer() | {"untrusted": untrusted}))}
@@ -88,7 +88,7 @@ def test_issuer_check_with_an_external_ca_follows_chain_validation(roots, untrus
     ],
 )
 def test_issuer_check_with_a_company_root_needs_the_chain_and_our_ca(untrusted, is_own, outcome):
-    cluster, name = hosts(), LISTENER.authority
+    cluster, name = hosts(), LISTENER.ca_name
     issuers = cluster["kafka1"].issuers if is_own else {name: ROOT.chain}
     cluster["kafka1"] = replace(cluster["kafka1"], company_roots={name: "PEM"}, issuers=issuers)
     assert [target.roots for target in evaluate.list_ports_to_scan(cluster, "zk1")] == ["PEM"]
@@ -127,7 +127,7 @@ def test_all_checks_pass_for_a_correctly_configured_port():
         (set_fields(weak="TLSv1.2"), "wire.cipher"),
         (met(cipher="AES256-SHA"), "wire.cipher"),
         (met(**ANSWERED), "wire.certificate"),
-        (set_fields(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
+        (set_fields(other={"ca_name": "zookeeper"} | ANSWERED), "wire.authority"),
         (
             met(
                 certificate=certificate(
@@ -168,7 +168,7 @@ def test_violation_seen_by_one_scanning_host_is_a_finding(change, check):
     assert outcomes(scan) == {check: {CheckOutcome.FINDING}}
     # A host that got no reply neither hides the finding nor is hidden by it.
     quiet = {"met": SILENT, "plain": SILENT, "old": None, "weak": None, "sent_hellos": True,
-             "other": {"authority": "zookeeper"} | SILENT}  # fmt: skip
+             "other": {"ca_name": "zookeeper"} | SILENT}  # fmt: skip
     assert outcomes(scan, quiet)[check] == {CheckOutcome.FINDING, CheckOutcome.UNKNOWN}
 
 
@@ -191,7 +191,7 @@ def test_unreachable_port_is_a_finding_only_if_no_host_can_reach_it():
     ("change", "check"),
     [
         (met(**SILENT), "wire.certificate"),
-        (set_fields(other={"authority": "zookeeper"} | SLOW), "wire.authority"),
+        (set_fields(other={"ca_name": "zookeeper"} | SLOW), "wire.authority"),
         (set_fields(plain=SILENT), "wire.plaintext"),
         (set_fields(old=None), "wire.version"),
         (set_fields(weak=None), "wire.cipher"),
@@ -227,7 +227,7 @@ def test_checks_are_unknown_for_probes_that_were_not_tried():
 
 
 def test_port_declared_without_client_auth_may_accept_a_foreign_certificate():
-    scan = answer() | {"other": {"authority": "zookeeper"} | ANSWERED}
+    scan = answer() | {"other": {"ca_name": "zookeeper"} | ANSWERED}
     scan["met"] |= ANSWERED
     open_to_all = Listener(9093, "kafka", "cluster", certificate=False)
     assert outcomes(scan, scan, open_to_all) == {}

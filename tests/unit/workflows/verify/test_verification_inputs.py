@@ -139,9 +139,12 @@ def test_weaker_setting_is_a_finding_after_its_acceptance_expires():
         return verification_inputs.check_accepted_risks.judge((node, choices))
 
     over = found(until="2020-12-31")
-    assert "accepted only until 2020-12-31: staging" in over.wrong[0]
+    assert "accepted only until 2020-12-31: staging" in over.findings[0]
     for now in (found(until="2999-12-31"), found()):
-        assert (list(now.wrong), now.seen) == ([], "accepted and in use: evidence_allow_crashes")
+        assert (list(now.findings), now.evidence) == (
+            [],
+            "accepted and in use: evidence_allow_crashes",
+        )
 
 
 def test_acceptance_of_an_unknown_setting_is_refused_with_a_suggestion():
