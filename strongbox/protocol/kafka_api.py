@@ -467,14 +467,15 @@ class LogDir:
 
     ``partitions`` is keyed by topic and partition number, and is empty for an unreadable directory.
 
-    :param comes: bytes of future replicas, which are being copied here from another log directory.
+    :param incoming_bytes: bytes of future replicas, which are being copied here from another log
+        directory.
     """
 
     path: str
     total: int
     free: int
     partitions: Mapping[tuple[str, int], int]
-    comes: int = 0
+    incoming_bytes: int = 0
 
 
 def describe_log_dirs_request(old: bool = False) -> bytes:

@@ -61,7 +61,8 @@ class AdoptionStatus:
     :param old: ``host:port``, where known, of the old brokers that still run, by ID.
     :param plaintext: the reasons why the plaintext ports cannot close yet, one line each.
     :param refused: recent requests that no ACL allows, one line each.
-    :param strange: undeclared ACLs and SCRAM users, which anyone could have created, one line each.
+    :param undeclared_access: undeclared ACLs and SCRAM users, which anyone could have created, one
+        line each.
     :param quorum: whether the cluster uses KRaft, and whether new controllers are declared.
     :param old_votes: the IDs of the old controllers that are still voters.
     """
@@ -76,7 +77,7 @@ class AdoptionStatus:
     old: Mapping[int, str] = field(default_factory=dict)
     plaintext: Sequence[str] = ()
     refused: Sequence[str] = ()
-    strange: Sequence[str] = ()
+    undeclared_access: Sequence[str] = ()
     quorum: tuple[bool, bool] = (False, False)
     old_votes: Collection[int] = ()
 
@@ -227,14 +228,14 @@ def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> 
             "run `strongbox run access`"
         )
         return "\n    ".join([problem, *of.refused])
-    if of.strange:
+    if of.undeclared_access:
         problem = (
             "these ACLs and SCRAM users are not declared, and anyone could have created them: "
             "declare them, or remove the ACLs with `strongbox run access`, and each user on a "
             "broker with `sudo kafka-cli configs --alter --entity-type users --entity-name NAME "
             "--delete-config SCRAM-SHA-512`, or SCRAM-SHA-256"
         )
-        return "\n    ".join([problem, *of.strange])
+        return "\n    ".join([problem, *of.undeclared_access])
     return Phase.CLOSED if may_close else _format_confirmation_request("closes the plaintext ports")
 
 

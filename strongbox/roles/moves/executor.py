@@ -242,7 +242,7 @@ def _wait_for_log_dir_moves(relay: BrokerRelay, assessment: MoveAssessment) -> I
             left = {
                 name: path for name, path in left.items() if current_dirs.get(name, path) != path
             }
-            if any(item.comes for item in dirs):
+            if any(item.incoming_bytes for item in dirs):
                 last_progress = time.monotonic()
             elif left and time.monotonic() > last_progress + _PATIENCE_S:
                 raise ProtocolError(
@@ -309,7 +309,7 @@ def cancel_moves_and_clear_throttles(relay: BrokerRelay) -> Iterator[str]:
         current_dirs = {
             id_: {TopicPartition(*key): item.path for item in log_dirs for key in item.partitions}
             for id_, log_dirs in current.folders.items()
-            if any(item.comes for item in log_dirs)
+            if any(item.incoming_bytes for item in log_dirs)
         }
         admin_client.alter_replica_log_dirs(relay, current, current_dirs)
         leftovers = admin_client.find_leftover_throttles(relay, initial)

@@ -213,11 +213,11 @@ class MoveAssessment:
 
 
 def sum_bytes_by_broker(
-    seen: ObservedAssignment, comes: Iterable[tuple[TopicPartition, Sequence[int]]]
+    seen: ObservedAssignment, incoming: Iterable[tuple[TopicPartition, Sequence[int]]]
 ) -> Counter[int]:
     """Return the total partition size per broker, for pairs of a partition and its brokers."""
     totals = Counter[int]()
-    for name, broker_ids in comes:
+    for name, broker_ids in incoming:
         if name in seen.partitions:
             totals.update(dict.fromkeys(broker_ids, seen.partitions[name].size))
     return totals

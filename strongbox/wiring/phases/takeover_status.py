@@ -454,7 +454,7 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str) -> dict[str, An
     users = [user for user, _ in listing.scram_users]
     return {
         "refused": _format_per_principal(missing),
-        "strange": [
+        "undeclared_access": [
             *_format_per_principal(undeclared_acls),
             *describe_untrusted_scram_users(
                 users, cluster.kafka.users if cluster.kafka else (), cluster.has_zookeeper

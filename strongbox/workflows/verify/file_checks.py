@@ -109,7 +109,7 @@ def _make_file_anomaly_check(kind: str, words: str) -> CheckFunction:
         trees = {tree: require_readable(below[tree]) for tree in below if tree != SOFTWARE}
         for scan in trees.values():
             count += scan.count
-            anomalies = scan.odd.get(kind)
+            anomalies = scan.anomalies.get(kind)
             if anomalies:
                 findings.append(f"{words}: {join_truncated(anomalies.paths, anomalies.count)}")
         searched = tuple(f"{tree}/" for tree in trees)
@@ -173,7 +173,7 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
         raise InspectionError(
             f"{SOFTWARE}: not found: run `strongbox run site`, which installs the software"
         )
-    anomalies = require_readable(below[SOFTWARE]).odd
+    anomalies = require_readable(below[SOFTWARE]).anomalies
     findings = [
         f"{description}: {join_truncated(anomalies[kind].paths, anomalies[kind].count)}"
         for kind, description in (

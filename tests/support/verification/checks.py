@@ -42,8 +42,9 @@ def seen():
             FILE.path: PathState(PathKind.FILE, "root", "kafka", "640", FILE.sha256),
         },
         "below": {
-            "/srv/x/kafka": {"count": 7, "odd": {}}, "/opt/strongbox": {"count": 9, "odd": {}},
-            "/etc/strongbox": {"count": 9, "odd": {}},
+            "/srv/x/kafka": {"count": 7, "anomalies": {}},
+            "/opt/strongbox": {"count": 9, "anomalies": {}},
+            "/etc/strongbox": {"count": 9, "anomalies": {}},
         },
         "installed": {"/opt/strongbox/dist/0a": {"recorded": True, "changed": []}},
         "account": {"members": [], "groups": []},

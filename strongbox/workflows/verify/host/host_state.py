@@ -94,7 +94,7 @@ class TreeScan:
     """The number of paths in a folder tree, and those that break its rules, by kind of anomaly."""
 
     count: int
-    odd: dict[str, Anomalies]
+    anomalies: dict[str, Anomalies]
 
 
 @dataclass(frozen=True)

@@ -109,7 +109,7 @@ SHARED = replace(ALONE, configured=Phase.SHARED, quorum=(True, True), old_votes=
         (replace(ALONE, plaintext=["shop"]), "shop"),
         (replace(ALONE, refused=["shop: Write topic a"]), "access_acls(.|\n)*shop: Write"),
         (
-            replace(ALONE, strange=["old: All topic *"]),
+            replace(ALONE, undeclared_access=["old: All topic *"]),
             ("strongbox run access(.|\\n)*old: All topic"),
         ),
         (replace(ALONE, serves=False), Phase.ALONE),  # a run was killed

@@ -50,7 +50,7 @@ def test_all_checks_pass_on_a_correctly_configured_host():
 
 def odd(kind, tree="/srv/x/kafka"):
     found = {kind: {"count": 1, "paths": [f"{tree}/a"]}}
-    return lambda state: state["below"][tree].update(odd=found)
+    return lambda state: state["below"][tree].update(anomalies=found)
 
 
 def argument(text):
@@ -292,7 +292,7 @@ def test_software_check_uses_the_recorded_checksums_and_is_unknown_without_them(
 
 def test_private_files_check_is_unknown_if_folders_were_not_scanned():
     state = seen()
-    state["below"] = {"/run/strongbox-kafka": {"count": 1, "odd": {}}}
+    state["below"] = {"/run/strongbox-kafka": {"count": 1, "anomalies": {}}}
     assert "files.private" in outcomes(state, CheckOutcome.UNKNOWN)
 
 

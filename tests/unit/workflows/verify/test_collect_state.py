@@ -60,7 +60,7 @@ def rule(closed=0o077, pipes=False):
 
 def odd(folder):
     found = collect_state.scan_folder_tree(str(folder), {str(folder): rule()}, set())
-    return {kind: item.paths for kind, item in found.odd.items()}
+    return {kind: item.paths for kind, item in found.anomalies.items()}
 
 
 def test_compliant_folder_has_no_anomalies(folder):
@@ -117,7 +117,9 @@ def test_posix_acl_on_a_file_is_found(folder):
 def test_all_anomalies_are_counted_but_only_20_paths_listed(folder):
     for number in range(50):
         (folder / f"link{number}").symlink_to("x")
-    found = collect_state.scan_folder_tree(str(folder), {str(folder): rule()}, set()).odd["link"]
+    found = collect_state.scan_folder_tree(str(folder), {str(folder): rule()}, set()).anomalies[
+        "link"
+    ]
     assert found.count == 50
     assert len(found.paths) == 20
 
@@ -259,7 +261,7 @@ def test_pipes_are_anomalies_unless_the_folder_rule_allows_them(folder):
     os.mkfifo(folder / "log/pipe", 0o600)
     os.mkfifo(folder / "pipe", 0o600)
     rules = {str(folder): rule(), str(folder / "log"): rule(pipes=True)}
-    found = collect_state.scan_folder_tree(str(folder), rules, set()).odd
+    found = collect_state.scan_folder_tree(str(folder), rules, set()).anomalies
     assert found == {"special": Anomalies(1, [str(folder / "pipe")])}
 
 

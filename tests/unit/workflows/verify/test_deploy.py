@@ -86,7 +86,7 @@ def test_well_formed_responses_leave_no_check_unknown(monkeypatch):
         ({"paths": 1, "process": "?"}, ASKED),
         (STATE | {"versions": ["x"]}, ASKED),
         (STATE | {"installed": {"/other": {"recorded": True, "changed": []}}}, ASKED),
-        (STATE | {"below": STATE["below"] | {"/other": {"count": 1, "odd": {}}}}, ASKED),
+        (STATE | {"below": STATE["below"] | {"/other": {"count": 1, "anomalies": {}}}}, ASKED),
         (STATE | {"paths": STATE["paths"] | {"/other": {"kind": "file"}}}, ASKED),
     ],
 )
