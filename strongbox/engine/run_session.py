@@ -228,7 +228,7 @@ def lock_single_host(host: Any, exclusive: bool) -> None:
 
 def _is_changed_by_newer_version(host: Any) -> bool:
     own = version.version_sort_key(version.get_running_version())
-    return () < own < version.version_sort_key(get_connection_state(host).last_version)
+    return () < own < version.version_sort_key(get_connection_state(host).last_version or "")
 
 
 def report_downgrade(hosts: Sequence[Any], is_change: bool = False) -> None:
@@ -240,7 +240,7 @@ def report_downgrade(hosts: Sequence[Any], is_change: bool = False) -> None:
     newer = [*filter(_is_changed_by_newer_version, hosts)]
     if not newer:
         return
-    changed = {host.name: get_connection_state(host).last_version for host in newer}
+    changed = {host.name: get_connection_state(host).last_version or "" for host in newer}
     last = max(changed.values(), key=version.version_sort_key)
     names = " ".join(sorted(name for name, by in changed.items() if by == last))
     own = version.get_running_version()

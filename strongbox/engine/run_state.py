@@ -86,8 +86,8 @@ class ConnectionState(_State):
 
     #: The distribution and its version, such as ``debian 12``. None until the host has told it.
     os_release: str | None = None
-    #: The version of strongbox that last changed the host. Only SSH hosts tell it.
-    last_version: str = ""
+    #: The version of strongbox that last changed the host. None unless it was asked, over SSH.
+    last_version: str | None = None
     #: Whether this run was announced as a downgrade from that version.
     is_downgraded: bool = False
     #: Whether the host says that it was pinned.

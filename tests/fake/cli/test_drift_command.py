@@ -41,7 +41,7 @@ def test_dry_run_is_a_new_process_where_a_fork_is_unsafe(inventory, pyinfra, tmp
 
 def test_quiet_prints_nothing_when_in_sync(monkeypatch):
     monkeypatch.setattr(
-        "strongbox.workflows.drift.dry_run_deploy", lambda *_: ([], "--> Loading\n")
+        "strongbox.cli.deploy_commands.dry_run_deploy", lambda *_: ([], "--> Loading\n")
     )
     result = CliRunner().invoke(main, ["drift", "a", "b", "-q"])
     assert (result.exit_code, result.output) == (0, "")
@@ -50,7 +50,9 @@ def test_quiet_prints_nothing_when_in_sync(monkeypatch):
 @pytest.mark.parametrize("options", [[], ["-q"], ["-q", "--json"]])
 def test_undeclared_setting_is_printed_even_if_quiet_and_exits_with_0(monkeypatch, options):
     warning = describe_undeclared("log.retention.ms", "7200000", None, {})
-    monkeypatch.setattr("strongbox.workflows.drift.dry_run_deploy", lambda *_: ([], f"{warning}\n"))
+    monkeypatch.setattr(
+        "strongbox.cli.deploy_commands.dry_run_deploy", lambda *_: ([], f"{warning}\n")
+    )
     result = CliRunner().invoke(main, ["drift", "a", "b", *options])
     assert (result.exit_code, result.stderr) == (0, f"{warning}\n")
     assert ("but see the dynamic settings" in result.stdout) is not bool(options)
@@ -66,7 +68,7 @@ def test_quiet_prints_only_the_drift_and_exits_with_2(inventory, pyinfra, tmp_pa
 def test_drift_is_listed_even_if_pyinfras_output_cannot_be_customised(monkeypatch):
     """This is the case with a pyinfra release that strongbox's output hooks do not support."""
     found = ([Drift("say hello", ("kafka1", "kafka2"))], "--> Loading\n")
-    monkeypatch.setattr("strongbox.workflows.drift.dry_run_deploy", lambda *_: found)
+    monkeypatch.setattr("strongbox.cli.deploy_commands.dry_run_deploy", lambda *_: found)
     result = CliRunner().invoke(main, ["drift", "a", "b"])
     assert result.exit_code == 2
     assert "\nsay hello [kafka1 kafka2]\n" in result.output

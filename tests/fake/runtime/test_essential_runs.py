@@ -165,7 +165,9 @@ def test_renewal_stops_if_this_machines_clock_may_be_wrong(site):
 def test_unreachable_host_is_left_out_unless_kafka_needs_it(site, deploy):
     site.inventory.move("zk1", **DEAD)
     output = ended(site.run(deploy), 1, WORK[deploy], "zk1 cannot be reached", "was left out")
-    assert re.search(rf"when zk1 is back: .*{deploy}.py$", output, re.MULTILINE)
+    assert re.search(
+        rf"when zk1 is back: .*run {deploy.replace('_', '-')} -i \S+$", output, re.MULTILINE
+    )
     site.inventory.move("zk2", **DEAD)
     ended(site.run(deploy), 1, "so nothing was changed", "skip_hosts=zk1,zk2")
 

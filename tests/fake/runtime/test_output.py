@@ -33,7 +33,7 @@ def configure(broken):
     if state.config.DIFF:
         show_diff("/etc/x", ["old"], ["new"])
     if broken and state.is_executing:
-        cause = "not restarted, as 3 partitions cannot spare it: pyinfra INVENTORY unlock.py"
+        cause = "not restarted, as 3 partitions cannot spare it: strongbox run unlock"
         raise host_error(cause)
     yield "true"
 
@@ -481,7 +481,7 @@ def test_refusal_is_the_last_line_and_its_command_can_be_pasted(
     assert result.returncode == 1
     assert result.stderr.splitlines()[-1] == (
         "stopped: @fake/kafka2: not restarted, as 3 partitions cannot spare it: "
-        f"pyinfra {tmp_path}/cluster.py unlock.py"
+        f"strongbox run unlock -i {tmp_path}/cluster.py"
     )
     for noise in ("Traceback", "pyinfra error", "Operation error", ".py line"):
         assert noise not in result.stderr

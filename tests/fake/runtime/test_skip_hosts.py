@@ -138,15 +138,15 @@ def test_brokers_that_share_no_partition_with_the_skipped_one_restart(cluster):
     assert cluster.rounds() == [[4]]
     *_, heading, step = output.splitlines()
     assert heading == "to do next:"
-    assert step.startswith("    when @fake/kafka1 is back: pyinfra /")
-    assert step.endswith("deploys/unlock.py") and "&&" not in step
+    assert step.startswith("    when @fake/kafka1 is back: strongbox run unlock -i /")
+    assert "&&" not in step
 
 
 def test_patching_proceeds_with_a_skipped_host_where_the_health_check_allows(cluster):
     options = ("-y", *REBOOT, *skip("kafka1"), "--limit", "@fake/zk2")
     output = ended(cluster.run(*options, deploy=PATCH), 0)
     assert cluster.rounds("zk") == [[2]]
-    assert output.rstrip().endswith("deploys/patch_hosts.py")
+    assert "&& strongbox run patch-hosts -i " in output.splitlines()[-1]
 
 
 def test_skipped_zookeeper_server_does_not_count_towards_the_quorum(cluster):

@@ -70,7 +70,7 @@ def test_unlock_ends_with_site_only_if_a_host_is_behind(inventory, pyinfra, tmp_
     output = ended(pyinfra(inventory, str(tmp_path / "unlock.py"), "-y"), 0)
     steps = output.partition("to do next:\n")[2].splitlines()
     assert len(steps) == bool(step), steps
-    assert all(step in line and line.endswith("deploys/site.py") for line in steps)
+    assert all(step in line and "strongbox run site -i " in line for line in steps)
 
 
 def test_unlock_gives_a_worker_the_revocations_of_operators(inventory, pyinfra, tmp_path, workers):
@@ -92,7 +92,7 @@ def test_access_names_site_if_a_topic_needs_a_higher_record_limit(
     _add_replies(inventory, {"broker_probe.probe_broker": answer({"record_limit": limit})})
     output = ended(pyinfra(inventory, "deploys/access.py", "-y"), 0)
     assert ("to do next" in output) == is_pending
-    assert output.rstrip().endswith("deploys/site.py") == is_pending
+    assert ("strongbox run site -i " in output.splitlines()[-1]) == is_pending
 
 
 def test_heap_dump_fails_if_the_service_does_not_serve_afterwards(inventory, pyinfra, tmp_path):

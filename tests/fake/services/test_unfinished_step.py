@@ -64,7 +64,7 @@ def run(inventory, pyinfra, tmp_path):
 )
 def test_repeated_migration_targets_the_unfinished_phase(run, rollback, recorded, goal):
     result = run(MIGRATE, recorded, f"migrate_rollback={rollback}")
-    ended(result, 0, f"after this run: {goal.meaning}")
+    ended(result, 0, f"after this run: {goal.meaning.rstrip('`')}")
 
 
 @pytest.mark.parametrize(

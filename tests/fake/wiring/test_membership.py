@@ -401,7 +401,7 @@ def test_unlock_does_not_advise_site_while_a_broker_is_being_removed(cluster, py
     _drained(cluster)
     cluster.record()
     output = ended(pyinfra(cluster.inventory, "deploys/unlock.py", "-y"), 0, "is being removed")
-    assert output.count("deploys/site.py") == 1  # as the removal's last step
+    assert output.count("strongbox run site") == 1  # as the removal's last step
 
 
 def test_move_off_of_an_undeclared_broker_suggests_no_other_one(cluster, run):

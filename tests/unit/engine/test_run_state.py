@@ -18,7 +18,7 @@ def test_second_run_in_a_process_computes_its_own_values():
 def test_each_host_has_a_state_of_its_own():
     first, second = State(Inventory((["a", "b"], {})), Config()).inventory
     get_connection_state(first).last_version = "1"
-    assert [get_connection_state(it).last_version for it in (first, second)] == ["1", ""]
+    assert [get_connection_state(it).last_version for it in (first, second)] == ["1", None]
 
 
 def test_misspelt_field_is_an_error():

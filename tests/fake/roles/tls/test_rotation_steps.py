@@ -5,7 +5,6 @@ import logging
 from dataclasses import replace
 from functools import partial
 
-import click
 import gevent
 import pytest
 from pyinfra.api.exceptions import OperationError
@@ -130,7 +129,7 @@ def test_expiry_recovery_is_refused_while_the_cluster_is_available(
         with pytest.raises(CertificateError, match="the cluster is available") as raised:
             outlook()
         assert f"{KAFKA}: {INTERNAL}: expired on" in str(raised.value)
-        assert "strongbox run rotate-certs without it" in str(raised.value)
+        assert "`strongbox run rotate-certs` without it" in str(raised.value)
     else:
         outlook()
         assert "then all services restart" in capsys.readouterr().err
@@ -187,8 +186,7 @@ def test_run_rotates_a_ca_if_requested_or_if_a_rotation_is_under_way(
 def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
     command = f"strongbox clients renew -i INVENTORY {'shop' * 50}"
     forecast = CaRotationForecast(dict.fromkeys(RotationStep, frozenset()), {}, 1, (command, SIEM))
-    with click.Context(click.Command("pyinfra")) as context:
-        context.params["inventory"] = "my inventories/prod.py"
+    with use_command_form(CommandForm("my inventories/prod.py")):
         plan_table.print_rotation_plan({}, replaced.authorities, (), {CaName.CLUSTER: forecast}, "")
     output = capsys.readouterr().err
     assert f"\n  {command.replace('INVENTORY', repr('my inventories/prod.py'))}\n" in output

@@ -67,7 +67,8 @@ def test_overdue_connector_signing_key_is_rotated_by_the_printed_commands(
     words = delete.replace("/srv/strongbox/kafka-connect/secrets", str(secrets))
     assert words.startswith(f"rm -f {secrets}/")
     subprocess.run(["sh", "-c", words], check=True)
-    deploy(rotate.split()[-1])
+    assert rotate == "strongbox run connectors"
+    deploy(CONNECTORS)
     assert age().outcome is CheckOutcome.HOLDS
     assert [*read_signing_key_dates(issued, "shop-db").values()] == [
         THEN.date(),
