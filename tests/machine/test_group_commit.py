@@ -30,6 +30,7 @@ _TOPICS = {
     "one-in-sync": (3, {}),
     "spread": (3, _TWO_IN_SYNC),
     "two-in-one-rack": (4, _TWO_IN_SYNC),
+    "__consumer_offsets": (1, {"cleanup.policy": "compact"}),
 }
 
 
