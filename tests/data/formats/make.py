@@ -45,7 +45,7 @@ open("message", "wb").write(value)
 _REVOKE = """
 from pathlib import Path
 from strongbox.roles.access import revocation_list
-from strongbox.pki.host.revocation_entry import RevocationEntry
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import revoked_certificates
 folder, anchor = Path("ca/payments"), Path("ca-trust/payments")
 entry = RevocationEntry("CN=shop,OU=clients,O=payments", "a1")

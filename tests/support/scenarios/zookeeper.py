@@ -13,9 +13,10 @@ from tests.support.releases.upgrade_steps import edit_folder
 from tests.support.scenarios.scenario import LEDGER
 
 # As in tests/support/recorded/ready.py: scrypt would cost every later run a second for each CA key.
+# It imports from the earlier release's tests.
 _WITH_FAST_SCRYPT = """
 import sys, pyrage, strongbox.cli
-from tests.support.pki.tls import FastAge
+from tests.unit.tls_support import FastAge
 pyrage.passphrase = FastAge
 strongbox.cli.main(sys.argv[2:])
 """
