@@ -17,7 +17,6 @@ from pathlib import Path
 from lab.dist.maven import fetch
 from lab.dist.pack import DistError, check, digest, pack, read_checksums, write_checksums
 from lab.state import PROJECT, lock_folder
-from strongbox.operator_io.progress import start_progress
 
 OUTPUT = PROJECT / ".lab" / "dist"
 
@@ -143,6 +142,9 @@ def _assemble(
 
 
 def main() -> None:
+    # Not at the top: earlier releases, which lack it, import this module in upgrade tests.
+    from strongbox.operator_io.progress import start_progress
+
     parser = argparse.ArgumentParser(
         prog="python -m lab.dist",
         description="Builds Kafka's archive from Maven Central, unless it is there.",
