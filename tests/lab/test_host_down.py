@@ -207,7 +207,9 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
 
         small.tool("start", DEAD)
         if DRIVER != NSPAWN:
-            assert re.match("locked: volume main: run .*unlock.py$", folder.only_finding())
+            assert re.match(
+                "locked: volume main: run .*strongbox run unlock", folder.only_finding()
+            )
             assert "strongbox run unlock" in folder.strongbox("certs", 1)
             assert " ".join(SKIP) in failure_output(folder.attempt(SITE))
             folder.run(ACCESS)  # through another broker, and the locked one is seen to be stopped

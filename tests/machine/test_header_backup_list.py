@@ -261,7 +261,11 @@ def test_older_backup_is_listed_by_a_run_or_restored_with_the_printed_command(co
     (deploy := tmp_path / "update.py").write_text(_UPDATE_HEADERS)
     refusal = controller.pyinfra(deploy, status=1)
     assert f"is not listed in {anchor}" in refusal and not opens(volume.device, current)
-    options = shlex.split(re.search(r"To confirm: .*unlock\.py (.*)", refusal)[1])
+    flags = re.search(r"To confirm: strongbox run unlock .*?(--volumes.*)", refusal)[1].split()
+    options = [
+        f"--data={flag[2:].replace('-', '_')}={value}"
+        for flag, value in zip(flags[::2], flags[1::2], strict=True)
+    ]
     assert "--volumes-reencrypt-confirm" in controller.pyinfra(deploy, *options)
     assert opens(volume.device, current)
     controller.pyinfra(controller.complete)

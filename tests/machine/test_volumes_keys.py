@@ -302,7 +302,7 @@ def test_damaged_header_is_restored(
     whole = fetch_luks_header(local, complete.keys)
     key = complete.key(Purpose.VOLUME)
     _overwrite(complete.device, at, size)
-    with pytest.raises(OperatorError, match=r"restore_header|does not open") as refused:
+    with pytest.raises(OperatorError, match=r"restore-header|does not open") as refused:
         run(complete, frozenset({Purpose.VOLUME}))
     assert "\n" not in str(refused.value)
     done, message = _restore(complete)

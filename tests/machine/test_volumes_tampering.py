@@ -450,7 +450,7 @@ def test_header_json_that_hides_a_null_cipher_behind_a_nul_byte_counts_as_damage
     assert metadata(host.device)["segments"]["0"]["encryption"] == "cipher_null-ecb"
     before = host.stored()
     assert host.findings()
-    with pytest.raises(OperatorError, match="restore_header"):
+    with pytest.raises(OperatorError, match="restore-header"):
         host.site()
     assert host.stored() == before
     header_restore.recover_luks_header(host.make_executor())
