@@ -910,7 +910,7 @@ def test_a_rotation_fails_while_the_old_key_opens_any_keyslot(host, purpose):
     old = host.key(purpose)
     add_keyslot(host, 7, old)
     cryptsetup("config", "--key-slot", "7", "--priority", "ignore", host.device)
-    with pytest.raises(OperatorError, match=r"still opens keyslot 7.*confirm=zk1/main/7"):
+    with pytest.raises(OperatorError, match=r"still opens keyslot 7.*confirm zk1/main/7"):
         host.site(frozenset({purpose}))
     assert host.findings()
     host.site(frozenset({purpose}), kill="7")

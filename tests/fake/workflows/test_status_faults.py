@@ -330,7 +330,7 @@ def test_wipe_is_offered_only_if_other_hosts_may_have_replicas(hosts, status, re
     hosts.differences["kafka1"]["service"] = {"running": False}
     finding = status()[0]
     assert finding["id"] == "volume.unusable" and "attach the original disk" in finding["problem"]
-    for text in ("volumes_wipe_confirm", "if other hosts have replicas"):
+    for text in ("--volumes-wipe-confirm", "if other hosts have replicas"):
         assert (text in str(finding)) == (len(replicas) > 1)
 
 
