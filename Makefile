@@ -1,11 +1,12 @@
 # `make lab` and `make test` are the two commands; each installs what it needs.
 SHELL := /bin/bash
+export PYTHON ?= python3.15
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 PIP = $(WITH_PROGRESS) $(BIN)/pip install --quiet --disable-pip-version-check
 # Runs a command, with a progress line on a terminal while it is silent.
-WITH_PROGRESS := python3 -m lab.progress
+WITH_PROGRESS := $(PYTHON) -m lab.progress
 export STRONGBOX_LAB ?= lab
 # The argument of lab.fetch, which the environment must not set.
 FOR :=
@@ -64,18 +65,17 @@ define install_uv
 sed -n '/^uv==/,/[^\]$$/p' requirements.lock | $(PIP) --require-hashes -r /dev/stdin
 endef
 
-# Debian may have no python3, and always lacks its venv module.
+IS_SUPPORTED := import sys; sys.exit(sys.version_info < (3, 15))
+
 python:
-	@python3 -c 'import venv, ensurepip' 2>/dev/null || \
-	  { [ $$EUID = 0 ] || { echo 'python3-venv is needed: install it, or run as root' >&2; exit 1; }; \
-	    echo '--> installing python3-venv'; \
-	    apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq \
-	    --no-install-recommends -oDPkg::Lock::Timeout=600 python3-venv >/dev/null; }
+	@$(PYTHON) -c 'import ensurepip; $(IS_SUPPORTED)' 2>/dev/null || \
+	  { echo 'Python 3.15 with venv is needed: put python3.15 in PATH, or give PYTHON=PROGRAM' >&2; exit 1; }
 
 # uv takes seconds where pip takes a minute. pip is the fallback, as for a proxy that only pip knows.
 $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | python
 	@echo '--> installing Python packages into $(VENV)'
-	@test -x $(BIN)/python || $(WITH_PROGRESS) python3 -m venv $(VENV)
+	@test -x $(BIN)/python && $(BIN)/python -c '$(IS_SUPPORTED)' || \
+	  $(WITH_PROGRESS) $(PYTHON) -m venv --clear $(VENV)
 	@$(install_uv)
 	@index=$$($(BIN)/pip config list | sed -n "s/^[^=]*[.]index-url='\(.*\)'$$/\1/p" | head -n 1); \
 	  export UV_DEFAULT_INDEX="$$index"; \
@@ -88,10 +88,10 @@ $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | pyt
 tools: $(STAMP)
 
 packages: python
-	@$(WITH_PROGRESS) python3 lab/prerequisites.py
+	@$(WITH_PROGRESS) $(PYTHON) lab/prerequisites.py
 
 fetched: python
-	@$(WITH_PROGRESS) python3 -m lab.fetch $(FOR)
+	@$(WITH_PROGRESS) $(PYTHON) -m lab.fetch $(FOR)
 
 # In parallel: one mostly waits for the network, the other needs CPU time.
 for-lab:
@@ -107,7 +107,7 @@ for-main-suite:
 # These labs run Kafka 4, so only that release is fetched.
 lab: export STRONGBOX_LAB_KAFKA_4 := $(filter 1 3,$(HOSTS))
 lab: python
-	@python3 -m lab.preflight lab $(if $(HOSTS),'$(HOSTS)')
+	@$(PYTHON) -m lab.preflight lab $(if $(HOSTS),'$(HOSTS)')
 	@$(MAKE) --no-print-directory for-lab
 	@$(BIN)/python -m lab run $(if $(HOSTS),--hosts='$(HOSTS)')
 
@@ -129,7 +129,7 @@ ON_ALL_CORES := $(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder 
 check: check-unit check-fake
 
 check-packages: python
-	@$(WITH_PROGRESS) python3 lab/prerequisites.py check
+	@$(WITH_PROGRESS) $(PYTHON) lab/prerequisites.py check
 
 # tests/unit/docs builds the manual as `make docs` does.
 check-unit: $(STAMP) check-packages
@@ -145,7 +145,6 @@ check-fake: $(STAMP) check-packages
 
 # A former build would leave its modules in the wheel.
 libraries: $(STAMP)
-	@python3 lab/prerequisites.py libraries
 	@rm -rf libraries/python/build dist/kafka_strongbox_messages-*.whl
 	@$(BIN)/pip wheel -q --disable-pip-version-check --no-deps -w dist ./libraries/python
 	@version=$$($(BIN)/python -c 'from strongbox import version; print(version.building())') && \
@@ -168,14 +167,14 @@ define on_labs
 endef
 
 test: python
-	@python3 -m lab.preflight test
+	@$(PYTHON) -m lab.preflight test
 	@$(MAKE) --no-print-directory --silent for-main-suite
 	@$(BIN)/python -m tests.runner.suite test
 
 # .ci/run sets RESUME. After MINUTES, the run is stopped and fails.
 # With FROM, the lab has its memory already.
 test-scenarios: $(STAMP)
-	@$(if $(FROM),,python3 -m lab.preflight $(if $(SCENARIO),test,test-scenarios))
+	@$(if $(FROM),,$(PYTHON) -m lab.preflight $(if $(SCENARIO),test,test-scenarios))
 	@$(if $(MINUTES),timeout --foreground '$(MINUTES)m') $(BIN)/python -m tests.runner.suite scenarios \
 	  --scenario='$(SCENARIO)' --keep='$(KEEP)' --from='$(FROM)' --resume='$(RESUME)'
 
@@ -207,17 +206,17 @@ test-long-%:
 bench: prerequisites
 	@$(BIN)/python -m bench.converge
 
-# Existing pins are kept unless UPGRADE is set. The lock is for Python 3.11 on Linux.
+# Existing pins are kept unless UPGRADE is set. The lock is for Python 3.15 on Linux.
 lock:
-	@test -x $(BIN)/uv || { python3 -m venv $(VENV) && $(install_uv); }
+	@test -x $(BIN)/uv || { $(PYTHON) -m venv $(VENV) && $(install_uv); }
 	@$(BIN)/uv pip compile --quiet pyproject.toml --all-extras --generate-hashes --no-header \
-	  --no-annotate --python-version 3.11 $(if $(UPGRADE),--upgrade) -o requirements.lock
+	  --no-annotate --python-version 3.15 $(if $(UPGRADE),--upgrade) -o requirements.lock
 	@echo setuptools | $(BIN)/uv pip compile --quiet pyproject.toml - -c requirements.lock --universal \
-	  --extra pkcs11 --generate-hashes --no-header --no-annotate --python-version 3.11 \
+	  --extra pkcs11 --generate-hashes --no-header --no-annotate --python-version 3.15 \
 	  -o strongbox/workflows/new/templates/requirements.lock
 
 vagrant-prerequisites: $(STAMP)
-	@$(WITH_PROGRESS) python3 lab/prerequisites.py vagrant
+	@$(WITH_PROGRESS) $(PYTHON) lab/prerequisites.py vagrant
 
 vagrant-box: vagrant-prerequisites
 	@$(BIN)/python -m lab.vagrant box

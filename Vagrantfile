@@ -7,7 +7,7 @@ require "open3"
 
 project = __dir__
 python = File.join(project, ".venv", "bin", "python")
-python = "python3" unless File.executable?(python)
+python = "python3.15" unless File.executable?(python)
 said, complaint, status = Open3.capture3(python, "-m", "lab.vagrant.plan", chdir: project)
 abort("Vagrantfile: #{complaint.lines.last}") unless status.success?
 plan = JSON.parse(said)

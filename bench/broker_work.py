@@ -78,7 +78,8 @@ class Meter:
     def read(self) -> Usage:
         idle_ticks, all_ticks = _read_machine_ticks()
         idle_share = (idle_ticks - self._idle_ticks) / (all_ticks - self._all_ticks)
-        cpu_s = sum(work for work, _ in map(cpu_seconds_since, self._brokers, self._cpu_ns))
+        used = map(cpu_seconds_since, self._brokers, self._cpu_ns, strict=True)
+        cpu_s = sum(work for work, _ in used)
         return Usage(cpu_s, idle_share * 100)
 
 

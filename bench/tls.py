@@ -186,7 +186,8 @@ def _warm_up(brokers: Sequence[LocalBroker], workloads: Sequence[_Workload], lim
         before = [read_cpu_ns(broker) for broker in brokers]
         for workload in turns:
             workload.take_turn()
-        share = max(jit / (work + jit) for work, jit in map(cpu_seconds_since, brokers, before))
+        used = map(cpu_seconds_since, brokers, before, strict=True)
+        share = max(jit / (work + jit) for work, jit in used)
         elapsed = time.monotonic() - start
         if share < _WARM_COMPILER_SHARE or elapsed > limit_s:
             say(f"after {elapsed:.0f} s of warm-up, compilation takes {share:.0%} of the CPU time")

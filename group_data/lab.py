@@ -11,7 +11,7 @@ from lab import state as _state
 _lab = _state.current()
 try:
     _lab.plan()
-except (_state.LabError, PermissionError):
+except _state.LabError, PermissionError:
     # pyinfra loads this file for every inventory. Only inventories/lab.py reports the error.
     _lab = _state.Lab("none")
 

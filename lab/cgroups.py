@@ -13,6 +13,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from lab import pidfd
 from lab.state import LabError
 
 _TIMEOUT_S = 60.0
@@ -72,11 +73,11 @@ def _kill(group: Path) -> None:
     try:
         for pid in _pids(group):
             with suppress(ProcessLookupError):
-                handles[pid] = os.pidfd_open(pid)
+                handles[pid] = pidfd.open_process(pid)
         # A PID that is still in the group was not reused before its pidfd was opened.
         for pid in set(_pids(group)) & set(handles):
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(handles[pid], signal.SIGKILL)
+                pidfd.send_signal(handles[pid], signal.SIGKILL)
     finally:
         for handle in handles.values():
             os.close(handle)

@@ -1,4 +1,4 @@
-"""Installs the lab's packages, and fetches its image, kernel and Kafka: ``python3 -m lab.fetch``.
+"""Installs the lab's packages, and fetches its image, kernel and Kafka: ``python -m lab.fetch``.
 
 The argument ``main-suite`` adds what `make test` needs, and ``tests`` what all tests need. Only
 the standard library is used, so this can run while the virtual environment is created.

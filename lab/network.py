@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import subprocess
 from collections.abc import Iterator
@@ -14,7 +13,6 @@ from lab.delayed_link import delayed_link
 from lab.state import PREFIX_LENGTH, PUBLIC_GATEWAY, UML, Lab, LabError
 
 BRIDGE = "lab0"
-_CLONE_NEWNET = 0x40000000
 # Gives a command the lab's host names without touching this machine's /etc/hosts.
 _WITH_NAMES = 'mount --bind "$1" /etc/hosts && shift && exec "$@"'
 
@@ -118,11 +116,11 @@ def enter(lab: Lab) -> None:
         raise lab.not_up()
     if os.geteuid() != 0:
         raise LabError("the lab's hosts are reached through its network namespace: run as root")
-    # os.setns exists from Python 3.12 on.
-    libc = ctypes.CDLL(None, use_errno=True)
     with namespace_path(lab).open() as file:
-        if libc.setns(file.fileno(), _CLONE_NEWNET) != 0:
-            raise LabError(f"setns {lab.namespace}: {os.strerror(ctypes.get_errno())}")
+        try:
+            os.setns(file, os.CLONE_NEWNET)
+        except OSError as error:
+            raise LabError(f"setns {lab.namespace}: {error.strerror}") from None
 
 
 def tap_name(host: str) -> str:

@@ -1,4 +1,4 @@
-"""Checks that this machine can run labs: ``python3 -m lab.preflight TARGET [HOSTS]``.
+"""Checks that this machine can run labs: ``python -m lab.preflight TARGET [HOSTS]``.
 
 It runs before anything is installed, so it uses only the standard library.
 """

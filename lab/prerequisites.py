@@ -1,6 +1,6 @@
-"""Installs the missing Debian packages of the lab and all tests: ``python3 lab/prerequisites.py``.
+"""Installs the missing Debian packages of the lab and all tests: ``python lab/prerequisites.py``.
 
-With ``check`` or ``libraries``, only those of that make target; ``vagrant`` adds those for virtual
+With ``check``, only those of that make target; ``vagrant`` adds those for virtual
 machines. Standard library only, as it runs before the virtual environment exists.
 """
 
@@ -23,6 +23,7 @@ LAB = IMAGE | {
     "systemd-nspawn": "systemd-container",
     "linux.uml": "user-mode-linux",
     "uml_mconsole": "uml-utilities",
+    "/usr/bin/python3": "python3",  # for lab/uml_launch.py
     "patchelf": "patchelf",
     "mke2fs": "e2fsprogs",
     "ip": "iproute2",
@@ -32,16 +33,17 @@ LAB = IMAGE | {
     "kcat": "kcat",
     "tcpdump": "tcpdump",
 }
-LIBRARIES = {"javac": "default-jdk-headless", "mvn": "maven"}
-# A JDK, not a JRE: tests have Java read the stores.
-CHECK = LIBRARIES | {
+#: Tests run the hosts' software with Debian's Java, as the lab's hosts do.
+HOST_JAVA_BIN = "/usr/lib/jvm/default-java/bin"
+CHECK = {
+    f"{HOST_JAVA_BIN}/javac": "default-jdk-headless",
+    "/usr/bin/python3": "python3",  # for host programs
+    "mvn": "maven",
     "ssh-keygen": "openssh-client",
     "openssl": "openssl",
     "curl": "curl",
     "pgrep": "procps",  # and kill
     "cryptsetup": "cryptsetup-bin",
-    "java": "default-jdk-headless",
-    "keytool": "default-jdk-headless",
     # For tests of RPM distributions.
     "dnf": "dnf",
     "rpmbuild": "rpm",
@@ -137,5 +139,5 @@ def main(programs: Mapping[str, str] = PROGRAMS) -> None:
 
 
 if __name__ == "__main__":
-    of = {"check": CHECK, "libraries": LIBRARIES, "vagrant": PROGRAMS | VAGRANT}
+    of = {"check": CHECK, "vagrant": PROGRAMS | VAGRANT}
     main(of[sys.argv[1]] if sys.argv[1:] else PROGRAMS)

@@ -7,12 +7,14 @@ import select
 import signal
 from pathlib import Path
 
+from lab import pidfd
+
 
 def start_time(pid: int) -> int | None:
     """Start of the process in clock ticks since boot (proc(5), field 22); None if there is none."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     # The second field is the program's name in brackets, which may itself hold spaces.
     fields = text.rpartition(")")[2].split()
@@ -34,7 +36,7 @@ def recorded(path: Path) -> int | None:
     try:
         number, started, boot = path.read_text().split()
         pid, ticks = int(number), int(started)
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
     return pid if start_time(pid) == ticks and boot_id() == boot else None
 
@@ -48,14 +50,14 @@ def ended(path: Path, timeout_s: float, number: int = 0) -> bool:
     if pid is None:
         return True
     try:
-        handle = os.pidfd_open(pid)
+        handle = pidfd.open_process(pid)
     except ProcessLookupError:
         return True
     try:
         # Check again: the PID may have been reused before the pidfd was opened.
         if recorded(path) != pid:
             return True
-        signal.pidfd_send_signal(handle, number)
+        pidfd.send_signal(handle, number)
         return bool(select.select([handle], [], [], timeout_s)[0])
     except ProcessLookupError:
         return True
@@ -74,12 +76,12 @@ def first_of_namespace(parent: int) -> int | None:
     for task in Path(f"/proc/{parent}/task").glob("*/children"):
         try:
             children = task.read_text().split()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
         for child in children:
             try:
                 status = Path(f"/proc/{child}/status").read_text()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             # "NSpid:" lists its number in each nested namespace, the innermost last.
             numbers = next(line for line in status.splitlines() if line.startswith("NSpid:"))
@@ -98,6 +100,6 @@ def inotify_instances() -> int:
             count += sum(
                 str(file.readlink()) == "anon_inode:inotify" for file in (process / "fd").iterdir()
             )
-        except (FileNotFoundError, ProcessLookupError, PermissionError):
+        except FileNotFoundError, ProcessLookupError, PermissionError:
             continue
     return count

@@ -1,4 +1,4 @@
-"""Shows a progress line while a command is silent: ``python3 -m lab.progress COMMAND...``.
+"""Shows a progress line while a command is silent: ``python -m lab.progress COMMAND...``.
 
 Only the standard library is needed, so this can run while the virtual environment is created.
 """

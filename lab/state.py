@@ -307,7 +307,7 @@ class Lab:
         """The age recipient of the volumes' keys; empty until the identity is created."""
         try:
             first = self.identity.read_text().splitlines()[0]
-        except (FileNotFoundError, IndexError):
+        except FileNotFoundError, IndexError:
             return ""
         return first.removeprefix("# public key: ")
 
@@ -335,7 +335,7 @@ class Lab:
             return Plan(**kept, hosts=hosts)
         except FileNotFoundError:
             return None
-        except (ValueError, TypeError, AttributeError, KeyError):
+        except ValueError, TypeError, AttributeError, KeyError:
             raise LabError(
                 f"{file} is not readable as a lab's state: 'python -m lab down' removes the lab"
             ) from None

@@ -2,7 +2,7 @@
 
 A version such as ``2026.12.22.104205+gd65b259`` needs neither a tag nor a manual increment, and
 differs for two commits of the same second. The builds of strongbox and of the applications' library
-use this module too, so it must run on Python 3.10.
+use this module too.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ def version_sort_key(version: str) -> tuple[int, ...]:
 def _version_from_sources() -> str:
     try:
         return _version_from_git()
-    except (OSError, ValueError, subprocess.CalledProcessError):  # no git, or no clone
+    except OSError, ValueError, subprocess.CalledProcessError:  # no git, or no clone
         return (
             _version_from_mtimes()
             if "Format" in _ARCHIVED

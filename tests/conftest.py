@@ -19,6 +19,7 @@ pytest.register_assert_rewrite(
     "tests.fake", "tests.machine", "tests.scenarios", "tests.support", "tests.unit"
 )
 
+from lab.prerequisites import HOST_JAVA_BIN
 from lab.state import LANE
 from tests.support.execution.thorough import THOROUGH, examples, takes_long
 
@@ -48,6 +49,7 @@ def _runs_in_scenarios(item: pytest.Item) -> bool:
 
 
 def pytest_configure() -> None:
+    os.environ["PATH"] = ":".join([HOST_JAVA_BIN, *os.get_exec_path()])
     # A shell script's background jobs ignore SIGINT. Subprocesses would inherit that, and tests
     # could not interrupt them.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

@@ -1,6 +1,6 @@
 """Declares the machines to pyinfra, for inventories/vagrant.py and for its ``@vagrant`` connector.
 
-The Vagrantfile runs ``python3 -m lab.vagrant.declare`` after each change. Standard library only,
+The Vagrantfile runs ``python -m lab.vagrant.declare`` after each change. Standard library only,
 see `lab.vagrant.plan`.
 """
 

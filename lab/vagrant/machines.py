@@ -42,7 +42,7 @@ def read(folder: Path) -> list[RecordedMachine]:
             disks = tuple(Disk(**disk) for disk in data.pop("disks"))
             data.pop("fqdn", None)  # follows from the name
             found.append(RecordedMachine(**data, disks=disks))
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             raise LabError(
                 f"{file} cannot be read: make that machine anew (vagrant destroy, up)"
             ) from None

@@ -1,4 +1,4 @@
-"""The machines that the environment asks for: ``python3 -m lab.vagrant.plan`` prints them as JSON.
+"""The machines that the environment asks for: ``python -m lab.vagrant.plan`` prints them as JSON.
 
 The Vagrantfile and inventories/vagrant.py both use this. Standard library only, as Vagrant runs it
 with the system's Python.

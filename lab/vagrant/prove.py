@@ -180,7 +180,7 @@ def not_passed(report: str) -> list[str]:
             for claim in json.loads(report)["claims"]
             if any(item["outcome"] in ("finding", "could not tell") for item in claim["answers"])
         ]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise LabError("deploys/verify.py printed no report that can be read, see above") from None
 
 
@@ -192,5 +192,5 @@ def changed(results: str) -> list[str]:
     try:
         operations = json.loads(results)["results"]["operations"]
         return [item["name"] for item in operations if item["success"]]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise LabError("pyinfra printed no results that can be read") from None

@@ -22,13 +22,14 @@
   <properties>
     <!-- `make libraries` sets the version. Existing applications still name 0.1.0. -->
     <revision>0.1.0</revision>
-    <maven.compiler.release>11</maven.compiler.release>
+    <!-- Connect workers load these classes, and hosts may have only Java 17. -->
+    <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
-    <!-- Test another version with -Dkafka.version=4.1.1. -->
+    <!-- That of the oldest workers. Test another with -Dkafka.version=4.4.0. -->
     <kafka.version>3.9.2</kafka.version>
-    <jagged.version>0.4.0</jagged.version>
-    <aws.version>2.31.78</aws.version>
+    <jagged.version>1.0.0</jagged.version>
+    <aws.version>2.59.7</aws.version>
   </properties>
 
   <dependencyManagement>
@@ -56,7 +57,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.14.5</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -78,6 +79,27 @@
 
   <build>
     <plugins>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>25</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <artifactId>maven-clean-plugin</artifactId>
         <version>3.5.0</version>
@@ -102,7 +124,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
         <configuration>
           <compilerArgs>
             <arg>-Xlint:all,-processing,-serial</arg>
@@ -114,7 +136,7 @@
         <!-- Users of the installed POM cannot resolve ${revision}. -->
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>flatten-maven-plugin</artifactId>
-        <version>1.7.0</version>
+        <version>1.10.2</version>
         <executions>
           <execution>
             <phase>process-resources</phase>
@@ -131,11 +153,11 @@
       </plugin>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
         <configuration>
           <!-- The tests are too short to benefit from the optimising compiler. -->
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
@@ -146,7 +168,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <!-- Copy all jars that an application needs beside Kafka's clients. -->
           <outputDirectory>${project.build.directory}/jars</outputDirectory>
@@ -162,7 +184,7 @@
       <plugins>
         <plugin>
           <artifactId>maven-dependency-plugin</artifactId>
-          <version>3.8.1</version>
+          <version>3.11.0</version>
           <executions>
             <execution>
               <id>jars</id>

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -53,8 +53,6 @@ from strongbox.workflows.audit.search_results import (
     describe_unsearched_events,
     has_unread_log,
 )
-
-T = TypeVar("T")
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
@@ -365,7 +363,7 @@ def _print_chains(servers: Sequence[ChainSummary], problems: Sequence[str]) -> N
         click.echo(escape_unprintable(line))
 
 
-def _query_files_or_hosts(
+def _query_files_or_hosts[T](
     files: Sequence[Path],
     inventory: str | None,
     read: Callable[[], T],

@@ -54,7 +54,7 @@ def _errors_exit_with_1() -> Iterator[None]:
     except click.UsageError as error:
         error.exit_code = EXIT_UNKNOWN  # type: ignore[misc]
         raise
-    except (click.ClickException, click.exceptions.Exit, click.Abort):
+    except click.ClickException, click.exceptions.Exit, click.Abort:
         raise
     except Exception as error:
         from strongbox.custody.protocol import CustodyError

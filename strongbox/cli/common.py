@@ -6,10 +6,10 @@ import json
 import os
 import shlex
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 
 # The command groups that need only keys and CAs, and so also serve users of single roles.
 _FOR_SINGLE_ROLES = ("ca", "custody")
-_F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def choose_inventory(context: click.Context, given: str | None) -> str:

@@ -34,5 +34,5 @@ def read_docstring(path: Path) -> str:
     """Return a deploy's docstring without importing it, which needs a running pyinfra."""
     try:
         return ast.get_docstring(ast.parse(read_file(path))) or ""
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return ""  # pyinfra reports the error

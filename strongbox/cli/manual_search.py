@@ -7,7 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from strongbox.cli.command_group import CliError
 from strongbox.cli.search_synonyms import SYNONYMS
@@ -15,7 +15,6 @@ from strongbox.cli.search_synonyms import SYNONYMS
 if TYPE_CHECKING:
     import sqlite3
 
-T = TypeVar("T")
 
 _ABBREVIATION = 3  # letters at most
 _FIELD_WEIGHTS = {"keywords": 1.0, "headings": 0.5, "texts": 1.0}
@@ -42,7 +41,9 @@ def compile_search_pattern(word: str) -> re.Pattern[str]:
     return re.compile(re.escape(word), re.IGNORECASE)
 
 
-def filter_by_words(items: Sequence[T], words: Sequence[str], text: Callable[[T], str]) -> list[T]:
+def filter_by_words[T](
+    items: Sequence[T], words: Sequence[str], text: Callable[[T], str]
+) -> list[T]:
     """Return the items whose `text` contains all `words`.
 
     If nothing matches, abbreviations may match inside longer words too.

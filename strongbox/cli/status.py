@@ -184,7 +184,7 @@ def _format_host_table(hosts: Sequence[HostStatus]) -> Iterator[str]:
     rows = [("host", "service", "state", "fullest disk"), *map(_format_host, hosts)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
-        yield "  ".join(map(str.ljust, row, widths)).rstrip()
+        yield "  ".join(map(str.ljust, row, widths, strict=True)).rstrip()
 
 
 def _format_host(host: HostStatus) -> tuple[str, str, str, str]:

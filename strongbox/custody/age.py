@@ -307,7 +307,7 @@ def _extract_key_from_payload(content: bytes, context: KeyContext) -> bytes:
         data: Any = json.loads(content)
         actual = KeyContext.from_dict(data["context"])
         key = base64.b64decode(data["key"], validate=True)
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         raise CustodyError(
             f"the wrapped {context} was not created by strongbox: restore the key backup or the "
             "LUKS header (strongbox help volume-keys)"

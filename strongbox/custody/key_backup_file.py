@@ -139,7 +139,7 @@ def decrypt_header_backup(head: KeyBackupMetadata, body: bytes, key: bytes) -> b
         data = AESGCM(key[:_AES_KEY]).decrypt(head.nonce, body, head.associated_data())
         decompressor = zlib.decompressobj()
         header = decompressor.decompress(data, LONGEST_HEADER)
-    except (InvalidTag, ValueError, zlib.error):
+    except InvalidTag, ValueError, zlib.error:
         raise damaged_backup_error(head.path) from None
     if not decompressor.eof or hashlib.sha256(header).hexdigest() != head.sha256:
         raise damaged_backup_error(head.path)
@@ -161,7 +161,7 @@ def read_key_backup(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[KeyBac
         check_backup_metadata(metadata)
         if path.name != metadata.file_name or bool(body) != (metadata.context.purpose == HEADER):
             raise ValueError
-    except (ValueError, TypeError, KeyError, KeyBackupError, CustodyError, RecursionError):
+    except ValueError, TypeError, KeyError, KeyBackupError, CustodyError, RecursionError:
         raise damaged_backup_error(path) from None
     return metadata, body
 

@@ -121,7 +121,7 @@ def make_vault_key_entry(
                 f"Vault refuses to read {path} ({refusal}): check that the key exists, and give "
                 'the token\'s policy capabilities = ["read"] on that path'
             ) from None
-        except (KeyError, TypeError, ValueError, OverflowError):
+        except KeyError, TypeError, ValueError, OverflowError:
             raise CustodyError(
                 f"{path} is not a symmetric key of a transit engine: correct the key's name"
             ) from None

@@ -12,7 +12,6 @@ import hashlib
 import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import from_json
@@ -22,7 +21,6 @@ from strongbox.operator_io import atomic_write
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.links import refuse_links
 
-T = TypeVar("T")
 _DAYS: TypeAdapter[dict[str, datetime.date]] = TypeAdapter(dict[str, datetime.date])
 _KEYS: TypeAdapter[dict[str, str]] = TypeAdapter(dict[str, str])
 
@@ -61,7 +59,7 @@ def read_tested_keys(folder: str | Path, holder: str) -> Mapping[str, str]:
     return _read_section(folder, holder, "keys", _KEYS)
 
 
-def _read_section(
+def _read_section[T](
     folder: str | Path, holder: str, section: str, adapter: TypeAdapter[dict[str, T]]
 ) -> dict[str, T]:
     path = _drill_log_path(folder, holder)
@@ -71,7 +69,7 @@ def _read_section(
         data = read_file(path)
     try:
         return adapter.validate_python({"keys": {}, **from_json(data)}[section])
-    except (ValueError, KeyError, TypeError, ValidationError):
+    except ValueError, KeyError, TypeError, ValidationError:
         raise KeyBackupError(
             f"{path} is damaged: restore it (the record of an operator's key tests) from version "
             "control, or remove it and run `strongbox run try-keys` again"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import shlex
-from typing import TypeVar
 
 from pyinfra import host, logger, state
 from pyinfra.api.command import (
@@ -22,9 +21,6 @@ from strongbox.engine.file_plan import (
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.path_queries import get_path_states, read_cached_paths_or_recheck
 from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
-
-T = TypeVar("T")
-
 
 # Redirects must stay on https too. A download that stalls for a minute is aborted.
 _CURL = "curl --proto =https --fail --silent --show-error --location --speed-time 60"

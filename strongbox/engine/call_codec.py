@@ -13,13 +13,12 @@ from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache, partial
 from types import GenericAlias
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, get_type_hints
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from strongbox.operator_io.text import escape_unprintable
 
-T = TypeVar("T")
 #: The most that a host may send in reply to one command.
 MAX_REPLY_BYTES = 32 * 1024 * 1024
 INCOMPLETE = "the reply is incomplete"
@@ -80,7 +79,7 @@ def encode_argument(value: Any, available: Container[str], used: set[str]) -> An
 
 
 @cache
-def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[tuple[T]]:
+def get_reply_adapter[T](function: Callable[..., T]) -> TypeAdapter[tuple[T]]:
     """Return the validator of a 1-tuple of a function's return type."""
     # In a tuple, as a dataclass by itself takes no configuration. NaN would pass every comparison
     # with a limit.
@@ -88,7 +87,7 @@ def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[tuple[T]]:
     return TypeAdapter(hint, config=ConfigDict(allow_inf_nan=False))
 
 
-def decode_reply(function: Callable[..., T], line: str) -> T:
+def decode_reply[T](function: Callable[..., T], line: str) -> T:
     """Return the result of a call to *function*, validated against its return type.
 
     Terminal controls in its strings are escaped, so data that must stay exact is sent as bytes.
@@ -104,7 +103,7 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
         reply = json.loads(
             escaped, object_hook=partial(_decode_bytes, blobs), parse_constant=_refuse_constant
         )
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         raise _unexpected(_excerpt(line), "Invalid JSON") from None
     if isinstance(reply, dict) and isinstance(reply.get("problem"), str):
         kind = reply.get("kind")

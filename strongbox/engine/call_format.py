@@ -13,7 +13,7 @@ from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import cached_property
 from inspect import getfile, unwrap
 from pathlib import Path
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
@@ -25,7 +25,6 @@ from strongbox.engine.host.probe_dispatcher import END
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.archive_spec import SOFTWARE
 
-T = TypeVar("T")
 DEFAULT_LIMIT_S = 900
 #: What a host without Python prints instead of a reply, if strongbox has never set it up.
 NEW_HOST = "new"
@@ -62,7 +61,7 @@ class HostCallError(NoResponseError):
 
 
 @dataclass(frozen=True)
-class Call(Generic[T]):
+class Call[T]:
     """A function to call on a host, with its arguments. `host_calls.HostCall` can make it."""
 
     function: Callable[..., T]
@@ -159,7 +158,9 @@ class BaseCallCommand(StringCommand):
         return [HostCallError(reason)] * len(self.calls)
 
 
-def parse_reply(asked: Sequence[Call[T]], lines: Sequence[str]) -> list[T | HostCallError] | None:
+def parse_reply[T](
+    asked: Sequence[Call[T]], lines: Sequence[str]
+) -> list[T | HostCallError] | None:
     """Parse the output of a `BaseCallCommand` into one result each; None if it is incomplete."""
     if [*lines] == [NEW_HOST]:
         return [call.parse_result(NEW_HOST) for call in asked]

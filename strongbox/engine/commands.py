@@ -12,7 +12,7 @@ from pyinfra.api.command import (
 )
 
 Command = StringCommand | FunctionCommand | FileUploadCommand
-Commands = Generator[Command, None, None]
+Commands = Generator[Command]
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
 
 

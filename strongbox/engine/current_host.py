@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError
@@ -16,8 +16,6 @@ from strongbox.engine.fact_cache import (
 )
 from strongbox.engine.run_state import get_connection_state
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
-
-T = TypeVar("T")
 
 
 def is_host_in_limit(name: str) -> bool:
@@ -32,7 +30,7 @@ def host_error(reason: str) -> OperationError:
     return OperationError(f"{host.name}: {reason}")
 
 
-def require_fact(value: T | None, what: str) -> T:
+def require_fact[T](value: T | None, what: str) -> T:
     """Return a fact's value, or stop the run if it could not be read: unknown is not absent."""
     if value is None:
         raise host_error(
@@ -41,7 +39,7 @@ def require_fact(value: T | None, what: str) -> T:
     return value
 
 
-def read_cached_or_recheck(query: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
+def read_cached_or_recheck[T](query: HostQuery[T], what: str, due: Callable[[T], bool]) -> T:
     """Return the cached result of a query to the current host; if it shows that a change is needed,
     query the host again to be sure.
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any, override
 
 from gevent.lock import RLock
 from pyinfra import host, inventory, state
@@ -22,7 +22,6 @@ from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
 from pyinfra.api.state import BaseStateCallback
 from pyinfra.context import ctx_state
-from typing_extensions import override
 
 from strongbox.engine.call_format import DEFAULT_LIMIT_S, CallPayload, HostCallError, parse_reply
 from strongbox.engine.host.shell_command import run_shell
@@ -31,11 +30,9 @@ from strongbox.engine.probes import Probe, ProbeFact
 from strongbox.engine.run_state import get_run_state
 from strongbox.engine.ssh.connector import use_ssh_channel
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class HostQuery(Generic[T]):
+class HostQuery[T]:
     """A read-only query to a host: a pyinfra fact with its arguments.
 
     :param arguments: the fact's arguments; two queries with the same ones are equal.
@@ -64,7 +61,7 @@ class HostQuery(Generic[T]):
         return answer
 
 
-def make_probe_query(
+def make_probe_query[T](
     function: Callable[..., T], *arguments: Any, on_new_host: T, limit_s: int = DEFAULT_LIMIT_S
 ) -> HostQuery[T]:
     """Return a query that calls a function on a host and has its return value as the result.
@@ -74,7 +71,7 @@ def make_probe_query(
     return make_call_query(Probe(function, arguments, on_new_host, limit_s=limit_s))
 
 
-def make_call_query(call: HostCall[T]) -> HostQuery[T]:
+def make_call_query[T](call: HostCall[T]) -> HostQuery[T]:
     """Return the query that makes a call, which must change nothing."""
     return HostQuery(ProbeFact, {"asked": call, "_stdin": CallPayload((call,))})
 
@@ -181,14 +178,14 @@ def prefetch_calls(name: str, *calls: HostCall[Any]) -> None:
             raise result
 
 
-def get_prefetched(call: HostCall[T], name: str) -> T | None:
+def get_prefetched[T](call: HostCall[T], name: str) -> T | None:
     """Return a call's result if it was prefetched and no host has changed since; otherwise None."""
     is_in_run = ctx_state.isset()  # type: ignore[no-untyped-call]
     entry = _get_fact_cache().find(name, make_call_query(call)) if is_in_run else None
     return entry.answer if entry else None
 
 
-def get_cached_or_query(query: HostQuery[T], name: str = "") -> T | None:
+def get_cached_or_query[T](query: HostQuery[T], name: str = "") -> T | None:
     """Return a query's cached result, or run the query if there is none. None means it could not be
     read.
 
@@ -206,7 +203,7 @@ def get_cached_or_query(query: HostQuery[T], name: str = "") -> T | None:
     return answer
 
 
-def query_fresh_before_change(query: HostQuery[T], name: str = "") -> T | None:
+def query_fresh_before_change[T](query: HostQuery[T], name: str = "") -> T | None:
     """Return a host query's result, reading it again unless it was read during the current pyinfra
     operation.
 
@@ -219,13 +216,13 @@ def query_fresh_before_change(query: HostQuery[T], name: str = "") -> T | None:
     return query_uncached(query, name)
 
 
-def peek_cached_result(query: HostQuery[T]) -> T | None:
+def peek_cached_result[T](query: HostQuery[T]) -> T | None:
     """Return the current host's cached result of a query, or None. It never contacts the host."""
     entry = _get_fact_cache().find(host.name, query)
     return entry.answer if entry else None
 
 
-def cached_probe_results(function: Callable[..., T], name: str = "") -> list[T]:
+def cached_probe_results[T](function: Callable[..., T], name: str = "") -> list[T]:
     """Return all of a host's cached results of a probe function, whatever its arguments were.
 
     :param name: the host; by default the current one.
@@ -247,7 +244,7 @@ def clear_fact_cache() -> None:
         cache.changed, cache.changing = True, _current_operation_hash()
 
 
-def query_uncached(query: HostQuery[T], name: str) -> T | None:
+def query_uncached[T](query: HostQuery[T], name: str) -> T | None:
     """Run a query on the named host now, and cache the result. None means it could not be read."""
     answer = query.run_on(inventory.get_host(name))
     _get_fact_cache().store(name, query, answer)
@@ -300,7 +297,7 @@ class BatchedQueries(FactBase[list[Any] | None]):
     @override
     def process(self, output: list[str]) -> list[Any] | None:
         results = parse_reply(self.calls, output)
-        return results and [*map(_parse_batched_result, self.facts, results)]
+        return results and [*map(_parse_batched_result, self.facts, results, strict=True)]
 
 
 def _parse_batched_result(fact: FactBase[Any] | None, result: Any) -> Any:

@@ -8,19 +8,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Generic, TypeVar
+from typing import override
 
 from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
-from typing_extensions import override
 
 from strongbox.engine.host.probe_dispatcher import END
 from strongbox.engine.service_accounts import Account, Group, User
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.package_managers import Manager
 
-T = TypeVar("T")
 Missing = tuple[tuple[str, ...], tuple[str, ...]]  # packages and accounts
 _MAX_TEXT = 300
 
@@ -33,7 +31,7 @@ def lines_before_sentinel(output: list[str]) -> list[str] | None:
     return lines[:-1] if lines and lines[-1] == END else None
 
 
-class SentinelFact(FactBase[T | None], Generic[T]):
+class SentinelFact[T](FactBase[T | None]):
     """A pyinfra fact whose command prints an end marker last, so that truncated output is detected.
 
     A subclass's ``read`` parses the lines before the marker, or raises ValueError.

@@ -12,14 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, TypeVar, override
 
 from paramiko import SSHException
 from pyinfra.connectors.fake import FakeConnector
 from pyinfra.connectors.local import LocalConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from pyinfra.context import ctx_state
-from typing_extensions import override
 
 from strongbox.engine.call_format import (
     BaseCallCommand,
@@ -30,7 +29,6 @@ from strongbox.engine.call_format import (
 from strongbox.engine.ssh.connector import use_ssh_channel
 
 T = TypeVar("T")
-P = ParamSpec("P")
 
 
 class RefusedHostError(NoResponseError):
@@ -55,7 +53,9 @@ class HostCall(Call[T]):
         return answer
 
 
-def host_call(function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> HostCall[T]:
+def host_call[**P, T](
+    function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
+) -> HostCall[T]:
     """Return a call of *function* on a host, with positional arguments that mypy checks."""
     if keywords:
         raise TypeError("a call to a host takes positional arguments only")

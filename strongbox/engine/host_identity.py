@@ -249,9 +249,9 @@ def read_pin(paths: Iterable[Path]) -> HostPin | None:
             if path.is_symlink() or path.parent.is_symlink():  # its target is not reviewed
                 return HostPin(path, True, "")
             return HostPin(path, True, normalize_certificate(read_file(path)))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return HostPin(path, True, "")
     return None
 

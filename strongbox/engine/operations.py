@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from gevent.lock import RLock
 from pyinfra import host, state
@@ -15,8 +14,6 @@ from pyinfra.api.operation import operation
 from strongbox.engine.commands import Commands
 from strongbox.engine.current_host import fail_operation, is_host_lock_lost
 from strongbox.engine.run_state import get_run_state
-
-T = TypeVar("T")
 
 
 @operation()
@@ -42,7 +39,7 @@ def barrier(label: str) -> Commands:
         host.noop(f"all hosts have reached {label!r}")
 
 
-def once_per_run(key: str, compute: Callable[[], T]) -> T:
+def once_per_run[T](key: str, compute: Callable[[], T]) -> T:
     """Compute a value once per run, and return the same value to every host.
 
     Deploy code runs in one greenlet for each host; the first to arrive computes, and the others

@@ -6,11 +6,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, TypeVar, override
 
 from pyinfra import state
 from pyinfra.api.facts import FactBase
-from typing_extensions import override
 
 from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.call_format import NEW_HOST, HostCallError, parse_reply

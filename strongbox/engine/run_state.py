@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from gevent.lock import RLock
 from pyinfra.context import ctx_state
@@ -14,7 +14,6 @@ from strongbox.engine.deploy_needs import DeployNeeds
 if TYPE_CHECKING:
     from strongbox.engine.ssh_frame import FramedCommand
 
-T = TypeVar("T")
 _KEY = "strongbox"
 
 
@@ -42,7 +41,7 @@ class RunOptions:
 class _State:
     parts: dict[type, object] = field(default_factory=dict)
 
-    def get_part(self, kind: type[T]) -> T:
+    def get_part[T](self, kind: type[T]) -> T:
         """Return the one instance of a class in which a module keeps what only it uses."""
         if kind not in self.parts:
             self.parts[kind] = kind()
@@ -123,7 +122,7 @@ def get_connection_state(host: Any) -> ConnectionState:
     return _get_or_create(getattr(host, "connector_data", {}), ConnectionState)
 
 
-def _get_or_create(storage: dict[str, Any], kind: type[T]) -> T:
+def _get_or_create[T](storage: dict[str, Any], kind: type[T]) -> T:
     if _KEY not in storage:
         storage[_KEY] = kind()
     return cast(T, storage[_KEY])

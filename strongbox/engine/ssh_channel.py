@@ -212,6 +212,8 @@ def _run_shell_as_call(
     (result,) = command.parse_output(status == 0, output)
     if isinstance(result, HostCallError):
         raise FrameError(result.reason)
+    stdout: list[str]
+    stderr: list[str]
     stdout, stderr = (
         text.removesuffix("\n").split("\n", _MAX_LINES) if text else []
         for text in (result.stdout, result.stderr)

@@ -141,7 +141,7 @@ class FramedCommand:
                 self.channel.sendall(data[at : at + _CHUNK])
         except TimeoutError:
             raise LateError from None
-        except (OSError, EOFError):
+        except OSError, EOFError:
             return
 
     def read_line(self) -> bytes | None:
@@ -167,7 +167,7 @@ class FramedCommand:
         if self.channel is not None:
             try:
                 self.channel.close()
-            except (OSError, EOFError):
+            except OSError, EOFError:
                 return
 
     def reset(self) -> None:

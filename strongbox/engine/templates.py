@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 import jinja2
-from typing_extensions import override
 
 from strongbox.operator_io.disk_cache import load_or_compute
 

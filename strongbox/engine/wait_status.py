@@ -6,12 +6,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, override
 
 from pyinfra import host
 from pyinfra.api.command import StringCommand
 from pyinfra.context import ctx_host
-from typing_extensions import override
 
 
 @dataclass(eq=False)

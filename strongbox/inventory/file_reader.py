@@ -158,7 +158,7 @@ def _parse_group_hosts(group: Any) -> _Hosts | None:
         case tuple((str() | dict(), _)):
             pass
         case tuple((Collection() as hosts, dict())) | (list() as hosts):
-            named = [(host, {}) if isinstance(host, str) else host for host in hosts]
+            named: list[Any] = [(host, {}) if isinstance(host, str) else host for host in hosts]
             if all(isinstance(host, tuple) and isinstance(host[-1], dict) for host in named):
                 return named
     return None

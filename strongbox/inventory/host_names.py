@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from strongbox.engine.settings import RoleSettings
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.volumes.settings import split_wipe_confirmations
 
-_S = TypeVar("_S", bound=RoleSettings)
 # The character that follows the host's name in each setting.
 _VOLUME_SETTINGS = {
     "wipe_confirm": ":",
@@ -37,7 +35,9 @@ def expand_host_names(cluster: Cluster) -> Cluster:
     return replace(cluster, nodes=nodes)
 
 
-def _expand(settings: _S, separators: Mapping[str, str], full_names: Mapping[str, str]) -> _S:
+def _expand[S: RoleSettings](
+    settings: S, separators: Mapping[str, str], full_names: Mapping[str, str]
+) -> S:
     def expand(value: str, separator: str) -> str:
         host, *rest = value.partition(separator)
         # A full name keeps its meaning, even if it is another host's name in the inventory.

@@ -196,7 +196,7 @@ def _is_read(path: Path, folder: Path, code: str) -> bool:
 def _read_text_or_empty(path: Path) -> str:
     try:
         return decode_text(read_file(path), "replace")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

@@ -151,7 +151,7 @@ def _parse(file: Path) -> ast.Module:
     """Return a file's syntax tree, which is empty if the file cannot be read."""
     try:
         return ast.parse(decode_text(read_file(file)))
-    except (OSError, ValueError, SyntaxError):
+    except OSError, ValueError, SyntaxError:
         return ast.Module([], [])
 
 

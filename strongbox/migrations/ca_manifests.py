@@ -170,7 +170,7 @@ def _has_lost_key_entry(path: Path) -> bool:
         return any(
             entry.startswith(_LOST) for entry in parse_signed_statement(read_file(path)).entries
         )
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

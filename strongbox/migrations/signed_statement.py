@@ -48,7 +48,7 @@ def parse_signed_statement(data: bytes) -> SignedStatement:
         content = json.loads(decode_text(data))
         label, entries = content["type"], frozenset(content["entries"])
         signatures = tuple(base64.b64decode(item) for item in content["signatures"])
-    except (KeyError, TypeError, RecursionError):
+    except KeyError, TypeError, RecursionError:
         raise ValueError(
             "not a CA manifest: it needs a type, entries and signatures in JSON"
         ) from None

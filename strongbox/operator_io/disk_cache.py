@@ -13,14 +13,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 _FOLDER = Path(cache_from_source(str(Path(__file__).parents[1] / "__init__.py"))).parent
 _DIGEST_BYTES = 32
 
 
-def load_or_compute(name: str, inputs: object, compute: Callable[[], T]) -> T:
+def load_or_compute[T](name: str, inputs: object, compute: Callable[[], T]) -> T:
     """Return the stored result if it is intact and from the same inputs, or else a new one.
 
     :param name: only the last result with this name is kept.

@@ -116,7 +116,7 @@ def main() -> None:
             _serve(display)
         finally:
             display.erase()
-    except (OSError, termios.error):  # the terminal or the parent is gone
+    except OSError, termios.error:  # the terminal or the parent is gone
         sys.exit(1)
 
 

@@ -42,7 +42,7 @@ def prove_generation_by_key(ca: CertificateAuthority, cluster: str, keyring: CaK
     """Raise unless the passphrase or a key service yields a key that was created for this CA."""
     try:
         label = keyring.get_key_binding_label(ca)
-    except (KeyMissingError, KeyFileRefusedError):
+    except KeyMissingError, KeyFileRefusedError:
         raise
     except CaError as error:
         raise type(error)(

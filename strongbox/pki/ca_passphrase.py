@@ -127,7 +127,7 @@ def _scrub_proc_environ(variable: str) -> None:
     try:
         block = Path("/proc/self/environ").read_bytes()
         start = _environ_memory_address()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # not Linux, or the process may not read its own /proc entry
     offset = 0
     for entry in block.split(b"\0"):

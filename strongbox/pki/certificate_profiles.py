@@ -117,7 +117,7 @@ def find_matching_sans(certificate: x509.Certificate, names: Iterable[str]) -> l
     """Return those of the host names and IP addresses that are SANs of the certificate."""
     try:
         sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+    except ValueError, x509.ExtensionNotFound, x509.DuplicateExtension:
         return []
     return [name for name in names if parse_san(name) in sans]
 

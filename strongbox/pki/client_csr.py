@@ -75,7 +75,7 @@ def _load_request(data: bytes) -> x509.CertificateSigningRequest:
     encoded = "".join(_find_base64(text).split())
     try:
         return x509.load_der_x509_csr(b64decode(encoded))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise ClientCsrError(_INVALID) from None
 
 
@@ -114,7 +114,7 @@ def _read_public_key(request: x509.CertificateSigningRequest) -> PublicKey:
 def _load_supported_key(request: x509.CertificateSigningRequest) -> PublicKey:
     try:
         key = request.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise ClientCsrError(f"has a damaged or unsupported key: {_NEW_KEY}") from None
     if not isinstance(key, PublicKey):
         kind = type(key).__name__.removesuffix("PublicKey")

@@ -421,7 +421,7 @@ def _read_ca_certificate(
             f"{path}: {error.strerror}: make this file of the CA directory readable, or restore "
             "it from a backup"
         ) from None
-    except (ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound):
+    except ValueError, TypeError, InvalidSignature, x509.ExtensionNotFound:
         raise CaError(
             f"{path} is damaged or is not a CA certificate: restore it from a backup"
         ) from None
@@ -448,7 +448,7 @@ def _read_chains(
                     raise CaError(f"{path} is not a chain of {ca_id}: restore it from Git")
     except OSError as error:
         raise CaError(f"{path}: {error.strerror}: make it readable") from None
-    except (keystores.StoreError, ValueError, UnsupportedAlgorithm):
+    except keystores.StoreError, ValueError, UnsupportedAlgorithm:
         raise CaError(f"{path} is damaged: restore it from Git or a backup") from None
     return chains
 

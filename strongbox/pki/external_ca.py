@@ -286,7 +286,7 @@ def is_signed_by_another_key(certificate: x509.Certificate, ca: x509.Certificate
         certificate.verify_directly_issued_by(ca)
     except InvalidSignature:
         return True
-    except (TypeError, ValueError, UnsupportedAlgorithm):  # such as SHA-1
+    except TypeError, ValueError, UnsupportedAlgorithm:  # such as SHA-1
         return False
     return False
 
@@ -387,7 +387,7 @@ def _refuse_root_without_ca_flag(certificate: x509.Certificate, path: Path) -> N
 def _is_ca_certificate(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (ValueError, x509.ExtensionNotFound):
+    except ValueError, x509.ExtensionNotFound:
         return False
 
 

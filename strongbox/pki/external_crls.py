@@ -11,7 +11,6 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -38,7 +37,6 @@ _PARSING_ERRORS = (
     x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )
-_E = TypeVar("_E", bound=x509.ExtensionType)
 
 
 class CrlError(OperatorError):
@@ -71,7 +69,7 @@ class _Crl:
     file: str
     crl: x509.CertificateRevocationList
 
-    def find_extension(self, kind: type[_E]) -> _E | None:
+    def find_extension[E: x509.ExtensionType](self, kind: type[E]) -> E | None:
         return _find_extension(self.crl, kind)
 
     @property
@@ -540,9 +538,9 @@ def _find_issuer_key_id(signed: x509.Certificate | x509.CertificateRevocationLis
     return (extension.key_identifier or b"") if extension else b""
 
 
-def _find_extension(
-    signed: x509.Certificate | x509.CertificateRevocationList, kind: type[_E]
-) -> _E | None:
+def _find_extension[E: x509.ExtensionType](
+    signed: x509.Certificate | x509.CertificateRevocationList, kind: type[E]
+) -> E | None:
     return next(
         (extension.value for extension in signed.extensions if isinstance(extension.value, kind)),
         None,

@@ -45,7 +45,7 @@ def load_writer_public_keys(folder: Path, writer: str) -> list[ec.EllipticCurveP
     try:
         data = decode_text(read_file(path)).encode()
         parsed = [load_pem_public_key(item) for item in _PEM.findall(data)]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         parsed = []
     keys = [key for key in parsed if isinstance(key, ec.EllipticCurvePublicKey)]
     if not keys or len(keys) < len(parsed) or _PEM.sub(b"", data).strip():
@@ -78,5 +78,5 @@ def read_signing_key_dates(folder: Path, writer: str) -> dict[str, datetime.date
     try:
         stored = from_json(read_file(key_dates_file_path(folder, writer)))
         return {key: datetime.date.fromisoformat(day) for key, day in stored.items()}
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return {}  # the keys are then of unknown age

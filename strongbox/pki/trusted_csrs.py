@@ -44,7 +44,7 @@ def require_own_ca_requests(folder: Path, cas: ClusterCas) -> None:
         try:
             request = x509.load_pem_x509_csr(read_file(path))
             is_own = request.is_signature_valid and request.public_key() in keys
-        except (OSError, ValueError, UnsupportedAlgorithm):
+        except OSError, ValueError, UnsupportedAlgorithm:
             is_own = False
         if not is_own:
             raise TrustError(

@@ -61,7 +61,7 @@ def _describe_unsupported_key(certificate: x509.Certificate) -> str:
         return "explicit curve parameters"
     try:
         key = certificate.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return "a key on an unknown curve"
     assert isinstance(key, ec.EllipticCurvePublicKey)
     return "" if isinstance(key.curve, _CURVES) else f"a key on the curve {key.curve.name}"

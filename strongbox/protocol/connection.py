@@ -11,6 +11,7 @@ import socket
 import ssl
 import struct
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -34,12 +35,25 @@ def make_tls_client_context(keystore: str = "", password: str = "") -> ssl.SSLCo
     tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls_context.check_hostname, tls_context.verify_mode = False, ssl.CERT_NONE
     if password:
-        with in_memory_pem_path(_pkcs12_to_pem(keystore, password)) as pem:
-            tls_context.load_cert_chain(pem)
+        pem = _pkcs12_to_pem(keystore, password)
+        with in_memory_pem_path(pem) as chain, in_memory_pem_path(pem) as key:
+            tls_context.load_cert_chain(chain, key)
     elif keystore:
         Path(keystore).stat()  # so that an error names it
         tls_context.load_cert_chain(keystore)
     return tls_context
+
+
+def create_memory_file(name: str) -> int:
+    """Return the descriptor of a new, empty file in memory that no child process inherits."""
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create(name)
+    import ctypes  # portable builds of Python, such as conda's, lack the function
+
+    handle: int = ctypes.CDLL(None, use_errno=True).memfd_create(name.encode(), 1)  # MFD_CLOEXEC
+    if handle < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return handle
 
 
 @contextmanager
@@ -49,7 +63,7 @@ def in_memory_pem_path(pem: bytes, file: str = "") -> Iterator[str]:
     :param file: the path to yield on systems without memfd. Without it they get a pipe, which can
         be read only once.
     """
-    if not hasattr(os, "memfd_create"):
+    if sys.platform != "linux":
         if file:
             yield file
             return
@@ -61,7 +75,7 @@ def in_memory_pem_path(pem: bytes, file: str = "") -> Iterator[str]:
         finally:
             os.close(read_end)
         return
-    memory = os.memfd_create("identity", os.MFD_CLOEXEC)
+    memory = create_memory_file("identity")
     try:
         os.write(memory, pem)
         yield f"/proc/self/fd/{memory}"

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
@@ -38,8 +38,6 @@ from strongbox.wiring.access import list_kafka_servers
 from strongbox.wiring.phases.migration_status import server_properties_path
 from strongbox.wiring.phases.takeover_status import infer_adoption_phase
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
 class HostConnections:
@@ -55,7 +53,7 @@ class HostConnections:
     lagging_cluster: Cluster | None = None
     unread_brokers: Sequence[str] = ()
 
-    def query(self, name: str, query: Callable[[Any], T]) -> T:
+    def query[T](self, name: str, query: Callable[[Any], T]) -> T:
         """Connect to the host `name` if necessary, and return the result of calling `query` on
         it.
 
@@ -79,7 +77,7 @@ class HostConnections:
             reason = str(error) or "closed by the host or the network"
             raise NoResponseError(f"{run_output_lines.CONNECTION_LOST} ({reason})") from None
 
-    def query_first_available(
+    def query_first_available[T](
         self, names: Iterable[str], query: Callable[[Any], T]
     ) -> tuple[str, T]:
         """Query the hosts `names` in order, and return the name and result of the first that
@@ -95,7 +93,7 @@ class HostConnections:
                 reasons.append(f"{name}: {reason}")
         raise NoResponseError("\n".join(reasons))
 
-    def query_all(
+    def query_all[T](
         self, names: Iterable[str], query: Callable[[Any], T]
     ) -> dict[str, T | NoResponseError]:
         """Query the hosts `names` concurrently, and return each host's result or error by name."""
@@ -104,7 +102,9 @@ class HostConnections:
         }
         return {name: greenlet.get() for name, greenlet in greenlets.items()}
 
-    def query_kafka_servers(self, query: Callable[[Any, str], T]) -> dict[str, T | NoResponseError]:
+    def query_kafka_servers[T](
+        self, query: Callable[[Any, str], T]
+    ) -> dict[str, T | NoResponseError]:
         """Query each of `list_kafka_servers` on its host; return each result or error by name.
 
         :param query: receives pyinfra's host object and the server's name.
@@ -131,7 +131,7 @@ class HostConnections:
         replies = self.query_all(nodes, read)
         return {name: item for name, item in replies.items() if isinstance(item, dict)}
 
-    def _query_or_return_error(self, name: str, read: Callable[[Any], T]) -> T | NoResponseError:
+    def _query_or_return_error[T](self, name: str, read: Callable[[Any], T]) -> T | NoResponseError:
         try:
             return self.query(name, read)
         except NoResponseError as reason:
@@ -141,12 +141,12 @@ class HostConnections:
 class RunConnections(HostConnections):
     """The connections of a deploy, for use within one of its operations."""
 
-    def query(self, name: str, query: Callable[[Any], T]) -> T:
+    def query[T](self, name: str, query: Callable[[Any], T]) -> T:
         if name in self.cluster.excluded_down_hosts:
             raise NoResponseError("it is skipped")
         return super().query(name, query)
 
-    def query_all(
+    def query_all[T](
         self, names: Iterable[str], query: Callable[[Any], T]
     ) -> dict[str, T | NoResponseError]:
         pool = Pool(self.state.config.PARALLEL or None)  # the operation may fill pyinfra's

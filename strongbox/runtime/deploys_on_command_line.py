@@ -37,7 +37,7 @@ def _has_own_steps(path: str) -> bool:
 def _parse_file(path: str) -> ast.AST:
     try:
         return ast.parse(read_file(Path(path)))
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return ast.parse("")  # pyinfra reports the error
 
 

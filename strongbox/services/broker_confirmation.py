@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import gevent
 from pyinfra import host, inventory, state
@@ -38,7 +38,6 @@ from strongbox.services.host.own_broker import (
     select_current_reports,
 )
 
-T = TypeVar("T")
 #: Waits up to the given seconds for a change; returns a line for each host that may lack it.
 Confirmation = Callable[[int], list[str]]
 _RANKING_S = 75
@@ -47,12 +46,12 @@ _RANKING_S = 75
 class _QueryHosts(Protocol):
     """`query_hosts_of_run`, or its equivalent outside a deploy."""
 
-    def __call__(
+    def __call__[T](
         self, names: Iterable[str], read: Callable[[Any], T], /
     ) -> dict[str, T | NoResponseError]: ...
 
 
-def query_hosts_of_run(
+def query_hosts_of_run[T](
     names: Iterable[str], ask_host: Callable[[Any], T]
 ) -> dict[str, T | NoResponseError]:
     """Query hosts concurrently, also those outside --limit; return each result or error by name."""

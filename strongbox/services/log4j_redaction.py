@@ -5,9 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar
-
-from typing_extensions import override
+from typing import ClassVar, override
 
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 

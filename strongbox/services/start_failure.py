@@ -8,13 +8,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 from pathlib import PurePosixPath
-from typing import Any
+from typing import Any, override
 
 import gevent
 from pyinfra import logger
 from pyinfra.api.util import print_host_combined_output
 from pyinfra.connectors.util import CommandOutput, OutputLine
-from typing_extensions import override
 
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TypeVar
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
@@ -24,7 +23,6 @@ from strongbox.engine.path_queries import make_properties_probe
 from strongbox.engine.run_state import get_run_state
 
 FILE = "/etc/strongbox/unfinished-step"
-Phase = TypeVar("Phase", bound=ProcedurePhase)
 
 
 def has_begun_step(name: str, procedure: str, phase: ProcedurePhase) -> bool:
@@ -57,7 +55,9 @@ class ProcedureStep:
     def _key(self) -> str:
         return f"{self.procedure}.{'rollback' if self.is_rollback else 'forward'}"
 
-    def choose_goal(self, current: Phase, following: Phase | str) -> Phase | str:
+    def choose_goal[Phase: ProcedurePhase](
+        self, current: Phase, following: Phase | str
+    ) -> Phase | str:
         """Return *current* if an earlier run in this direction did not finish its step to that
         phase, and *following* would go beyond it; else *following*.
 

@@ -287,7 +287,7 @@ def _list_tar_members(source: str, digest: str) -> frozenset[str]:
         file = Path(source).stat()
         version = (digest, file.st_dev, file.st_ino, file.st_size, file.st_ctime_ns)
         return load_or_compute(f"members of {Path(source).name}", version, read)
-    except (OSError, EOFError, tarfile.TarError, zlib.error):
+    except OSError, EOFError, tarfile.TarError, zlib.error:
         # A URL, or not a tar file: `verify_local_archive` or tar reports that at installation.
         return frozenset()
 

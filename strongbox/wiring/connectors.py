@@ -365,7 +365,7 @@ def load_connector_offsets(folder: str, connectors: Collection[str]) -> dict[str
             raise SettingsError(
                 f"{key}: {path}: {error.strerror}: save only the connector's offsets in this file"
             ) from None
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             valid = []
         if not (valid and all(valid)):
             raise SettingsError(

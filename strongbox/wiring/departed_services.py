@@ -141,7 +141,7 @@ def _find_departed(node: DeclaredHost) -> list[DepartedService]:
         try:
             directory = urlsafe_b64decode(meta.get("directory.id", "") + "==").hex()
             number = int(meta["node.id"]) if meta else None
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise OperationError(
                 f"{node.name}: {layout.data}/meta.properties is damaged: restore it or, if "
                 f"{layout.service} is no longer a voter, delete it. Nothing was changed"

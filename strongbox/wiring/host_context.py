@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, lru_cache, partial
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from strongbox.compliance.check_types import CheckResult
 from strongbox.compliance.cryptoperiods import Cryptoperiods

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from pyinfra import logger
 from pyinfra.api.exceptions import OperationError
@@ -53,8 +53,6 @@ from strongbox.wiring.service_wiring import (
 )
 
 Managed = Sequence[ManagedDirectory | ManagedFile]
-T = TypeVar("T")
-P = TypeVar("P", bound=HostRole)
 
 
 class HostInputs(ABC):
@@ -122,7 +120,7 @@ class HostInputs(ABC):
         available = (name for name in names if name not in self.cluster_context.unavailable)
         return next(available, next(iter(names), ""))
 
-    def get_role(self, kind: type[P]) -> P:
+    def get_role[P: HostRole](self, kind: type[P]) -> P:
         """Return this host's instance of the given `HostRole` class."""
         return next(item for item in self.roles if isinstance(item, kind))
 
@@ -329,7 +327,7 @@ class HostInputs(ABC):
         checker = self.choose_available_host(self.workers) if node.connect else ""
         return connectors.build_connectors_host(self.cluster, node, checker)
 
-    def _find_role_input(self, kind: type[T]) -> T | None:
+    def _find_role_input[T](self, kind: type[T]) -> T | None:
         inputs = (item.service_role_input for item in self.services)
         return next((item for item in inputs if isinstance(item, kind)), None)
 
@@ -355,10 +353,7 @@ class HostInputs(ABC):
         return bool(self.node.controller and self.cluster.are_controllers_idle)
 
 
-H = TypeVar("H", bound=HostInputs)
-
-
-class ClusterInputs(Generic[H]):
+class ClusterInputs[H: HostInputs]:
     """The role inputs of all hosts, built once per cluster and shared between the hosts.
 
     ``unavailable`` are the hosts that a verification has found to be unreachable or locked.
@@ -368,7 +363,7 @@ class ClusterInputs(Generic[H]):
         self.cluster, self._host_type = cluster, host_type
         self.unavailable: Collection[str] = ()
 
-    def map_nodes(self, make: Callable[[Cluster, DeclaredHost], T]) -> dict[str, T]:
+    def map_nodes[T](self, make: Callable[[Cluster, DeclaredHost], T]) -> dict[str, T]:
         """Return the result of `make` for every node, by name."""
         return {name: make(self.cluster, node) for name, node in self.cluster.nodes.items()}
 

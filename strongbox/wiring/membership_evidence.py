@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from pyinfra import host, inventory
 from pyinfra.api.exceptions import PyinfraError
@@ -37,7 +36,6 @@ from strongbox.wiring.former_hosts import locate_cluster_anchor
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.membership import Evidence, InventoryHost, Standing, classify_hosts
 
-_T = TypeVar("_T")
 _UNIT_FILE = "/etc/systemd/system/kafka.service"
 _METADATA_LIMIT_S = 30
 
@@ -242,7 +240,7 @@ def _read_members(
     return None
 
 
-def _query(probe: HostQuery[_T], name: str) -> _T | None:
+def _query[T](probe: HostQuery[T], name: str) -> T | None:
     """Return None if the host cannot answer. The step that needs the reply reports that."""
     with suppress(HostCallError, PyinfraError):
         return get_cached_or_query(probe, name)

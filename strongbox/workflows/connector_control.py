@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from strongbox.engine.call_format import NoResponseError
 from strongbox.engine.host_calls import HostCall, host_call
@@ -18,8 +17,6 @@ from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnectio
 from strongbox.roles.connectors.operations import REST_LIMIT_S
 from strongbox.runtime.cli_host_queries import open_inventory_connections
 from strongbox.wiring.connectors import rest_connection_by_worker
-
-T = TypeVar("T")
 
 
 def fetch_connector_summaries(inventory: str) -> list[ConnectorSummary]:
@@ -41,7 +38,7 @@ def request_connector_action(inventory: str, action: str, names: Sequence[str]) 
         raise OperatorError(refusal)
 
 
-def _call_any_worker(inventory: str, make_call: Callable[[WorkerConnection], HostCall[T]]) -> T:
+def _call_any_worker[T](inventory: str, make_call: Callable[[WorkerConnection], HostCall[T]]) -> T:
     with open_inventory_connections(inventory) as hosts:
         workers = rest_connection_by_worker(hosts.cluster)
         if not workers:

@@ -54,7 +54,7 @@ def parse_dry_run_changes(text: str) -> list[Drift]:
             for item in plan
             if item["hosts_with_change"]
         ]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise DriftUnknownError(
             "pyinfra's dry run printed no complete plan and may have been interrupted: run "
             "again, or run the deploy with --dry to see why"

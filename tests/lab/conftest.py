@@ -76,7 +76,7 @@ def _hosts(nodeid: str) -> str:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, None, None]:
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None]:
     """Start the slowest groups first, and provision each shared topology once."""
     # pytest itself regroups tests by the parameter of `cluster`, which mixes up the files.
     collected = {item: index for index, item in enumerate(items)}

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from lab import network, processes
+from lab import network, pidfd, processes
 from lab.nspawn import Nspawn
 from lab.state import PROJECT, Lab
 from tests.support.cluster.lab_command import good, refused, ssh, tool, traces
@@ -30,8 +30,8 @@ def init_pids(lab: Lab) -> dict[str, int]:
 
 
 def kill(pid: int) -> None:
-    handle = os.pidfd_open(pid)
-    signal.pidfd_send_signal(handle, signal.SIGKILL)
+    handle = pidfd.open_process(pid)
+    pidfd.send_signal(handle, signal.SIGKILL)
     os.close(handle)
 
 

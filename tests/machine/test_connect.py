@@ -104,7 +104,7 @@ def test_worker_exits_if_a_plugin_is_missing_or_crashes_at_start(
 def _accepts_operator(worker: Worker) -> bool:
     try:
         return worker.ask("/connectors")[0] == 200
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
 
 

@@ -30,7 +30,15 @@ SUITES = {
     "python": ("libraries/python", (*PYTEST, "tests/test_vault.py")),
     "java": (
         "libraries/java/messages",
-        ("mvn", "-B", "-q", "test", "-Dtest=VaultTest", f"-Dpython={sys.executable}"),
+        (
+            "mvn",
+            "-B",
+            "-q",
+            "test",
+            "-Dtest=VaultTest",
+            "-Denforcer.skip",
+            f"-Dpython={sys.executable}",
+        ),
     ),
 }
 

@@ -132,7 +132,7 @@ authorizer.class.name=strongbox.Rights
             try:
                 assert not any(self.accepts(*it) for it in refused)
                 return self.accepts(self.cluster.own.file)
-            except (ConnectionRefusedError, TimeoutError):
+            except ConnectionRefusedError, TimeoutError:
                 return False
 
         until(serves, "the broker's start", 0.05)

@@ -219,7 +219,7 @@ def _connected(broker: Running, client: str, lifetime_s: int) -> Iterator[Transp
             try:
                 authenticate_with_token(send, broker.provider.token(client, exp=expires))
                 send(kafka_api.metadata_request([]))
-            except (OSError, ProtocolError):
+            except OSError, ProtocolError:
                 if time.time() < expires - 1:  # the broker rounds the session's lifetime
                     raise
             else:

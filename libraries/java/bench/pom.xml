@@ -22,12 +22,12 @@
     <dependency>
       <groupId>com.google.crypto.tink</groupId>
       <artifactId>tink</artifactId>
-      <version>1.18.0</version>
+      <version>1.24.0</version>
     </dependency>
     <dependency>
       <groupId>com.amazonaws</groupId>
       <artifactId>aws-encryption-sdk-java</artifactId>
-      <version>2.4.1</version>
+      <version>3.0.2</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
@@ -49,7 +49,7 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.5.1</version>
+        <version>3.8.1</version>
         <executions>
           <execution>
             <phase>verify</phase>

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
 from pathlib import Path
@@ -75,7 +75,7 @@ def certificate(folder: Path, address: str) -> Path:
     is_authority = x509.BasicConstraints(ca=True, path_length=None)
     is_server = x509.SubjectAlternativeName([x509.IPAddress(ip_address(address))])
     pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for name, public, extension in (
         ("vault", key.public_key(), is_server),
         ("authority", authority.public_key(), is_authority),

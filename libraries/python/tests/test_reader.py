@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from conftest import HANGS_S, Clock, Properties, Service, in_child, waiting_on
@@ -207,7 +207,7 @@ def test_concurrent_threads_share_one_unwrap_request(
 
 
 def test_plaintext_is_accepted_only_until_the_configured_date(properties: Properties) -> None:
-    today = datetime.now(timezone.utc).date()
+    today = datetime.now(UTC).date()
     with pytest.raises(DecryptionError, match="not encrypted"):
         Decryptor(properties).decrypt(b'{"a": 1}', "orders")
     reader = Decryptor({**properties, "strongbox.clear.until.orders": str(today + timedelta(1))})

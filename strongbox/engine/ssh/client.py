@@ -264,7 +264,7 @@ class OpenSshClient(LimitedClient):
                 file = write_ssh_config(folder, self._route[0], None)
                 try:
                     command = ResolvedSshConfig(file, *self._route[1:]).build_proxy_command()
-                except (SshConfigError, SSHException):
+                except SshConfigError, SSHException:
                     command = ""
                     lines.append(
                         "ssh_config for the bastions = unknown: It changed during the run."
@@ -313,7 +313,7 @@ class _OrderedAgent(Agent):
         try:
             agent.connect(path)
             self._connect(agent)  # type: ignore[attr-defined]
-        except (OSError, SSHException):  # treat it as an agent without keys
+        except OSError, SSHException:  # treat it as an agent without keys
             agent.close()
 
     def get_keys(self) -> tuple[AgentKey, ...]:

@@ -103,7 +103,7 @@ def read_key_reference(path: Path, cluster: str) -> KeyReference:
             return _build_key_reference(path, cluster, kind, identifier)
     except OSError as error:
         raise KeyServiceError(f"{path}: {error.strerror}: restore it from Git") from None
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         pass
     raise KeyServiceError(
         f"{path} is damaged, or a newer strongbox wrote it: restore it from Git, or upgrade"

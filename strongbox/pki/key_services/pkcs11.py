@@ -8,7 +8,7 @@ from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 from threading import RLock
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
@@ -25,7 +25,6 @@ from strongbox.pki.key_services.key_service_base import (
 from strongbox.pki.key_services.settings_model import KeyServiceSettings
 from strongbox.pki.private_keys import KeyType
 
-T = TypeVar("T")
 _SHA256_INFO = bytes.fromhex("3031300d060960864801650304020105000420")  # RFC 8017, 9.2
 _LOGIN_FIXES = {
     **dict.fromkeys(
@@ -181,7 +180,7 @@ class Pkcs11KeyService:
             )
         return matches[0] if matches else None
 
-    def _run_in_session(self, work: Callable[[Any], T]) -> T:
+    def _run_in_session[T](self, work: Callable[[Any], T]) -> T:
         """Call *work* with a logged-in session, and retry once if the HSM has closed the
         session.
         """
@@ -192,7 +191,7 @@ class Pkcs11KeyService:
                     self._session = self._session or self._log_in(p11)
                     self._check_session_is_open(p11)
                     return work(p11)
-                except (p11.SessionClosed, p11.SessionHandleInvalid):  # HSMs close idle sessions
+                except p11.SessionClosed, p11.SessionHandleInvalid:  # HSMs close idle sessions
                     self._session = None
                     self._session = self._log_in(p11)
                     return work(p11)

@@ -58,7 +58,7 @@ class VaultTransitKeyService:
             exposure += (_ROTATED,)
         try:
             public_key = load_pem_public_key(response["keys"][_VERSION]["public_key"].encode())
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return KeyInfo(None, exposure)
         unusable = self._describe_soft_deletion(name) if response.get("soft_deleted") else ""
         return KeyInfo(public_key, exposure, unusable)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv4Address, ip_address, ip_network
 
 from strongbox.operator_io.change import Change, list_unmarked_lines
 from strongbox.protocol.kafka_api import Acl
@@ -177,7 +177,7 @@ def _normalize_acl_host(text: str) -> str:
             f"{text[:80]!r} after 'from' is not an IP address or network: write a single one in "
             "each ACL; Kafka matches no host names"
         )
-    if address.version == 4:
+    if isinstance(address, IPv4Address):
         return str(address)
     return str(
         address.ipv4_mapped

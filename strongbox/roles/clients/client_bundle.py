@@ -548,7 +548,7 @@ def read_bundle_mechanism(folder: Path) -> str:
     """Return the SASL mechanism of the bundle in a folder; empty if it cannot be read."""
     try:
         return parse_client_properties(read_file(folder / JAVA)).get("sasl.mechanism", "")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 
@@ -966,7 +966,7 @@ def _format_valid_until_suffix(target: Path) -> str:
     file = target / (CERTIFICATE if is_bundle_for_csr(target) else KEYSTORE)
     try:
         certificate = pki_keystores.parse_pem_certificates(read_file(file))[0]
-    except (OSError, StoreError):
+    except OSError, StoreError:
         return ""
     return f", valid until {certificate.not_valid_after_utc:%Y-%m-%d}"
 

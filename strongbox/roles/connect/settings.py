@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, override
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator
-from typing_extensions import override
 
 from strongbox.engine.settings import WEAKER, Names, Port, find_differing_settings, raise_problems
 from strongbox.operator_io.secret_definition import is_plaintext_secret

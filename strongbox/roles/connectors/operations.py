@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from pyinfra import host, inventory, logger
 from pyinfra.api.command import FunctionCommand
@@ -41,7 +41,6 @@ from strongbox.roles.connectors.host.topic_offsets import list_written_topics
 from strongbox.roles.connectors.mirror_starts import MirrorSource
 from strongbox.roles.connectors.plan import Config, DesiredConnectors, SecretVersions
 
-T = TypeVar("T")
 _SECRETS_LIMIT_S = 60
 #: The time limit of a call that uses the REST API.
 REST_LIMIT_S = 1800
@@ -82,7 +81,7 @@ class DeclaredConnectors:
         return DesiredConnectors(self.connectors, self.places)
 
 
-def _query_secret_files(name: str, call: HostCall[T]) -> T:
+def _query_secret_files[T](name: str, call: HostCall[T]) -> T:
     try:
         return call.within(_SECRETS_LIMIT_S).run_on(inventory.get_host(name))
     except HostCallError as error:

@@ -13,8 +13,7 @@ import zlib
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from strongbox.roles.connect.files import PLUGINS
 from strongbox.system.archive_spec import Archive
@@ -107,7 +106,7 @@ def _archive_entry_names(source: str) -> list[str]:
                 return zipped.namelist()
         with tarfile.open(source) as tar:
             return tar.getnames()
-    except (OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error):
+    except OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error:
         return []
 
 

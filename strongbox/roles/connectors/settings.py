@@ -6,10 +6,9 @@ import codecs
 import re
 from itertools import chain
 from pathlib import Path
-from typing import Annotated, ClassVar, Self
+from typing import Annotated, ClassVar, Self, override
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
-from typing_extensions import override
 
 from strongbox.engine.settings import (
     RoleSettings,

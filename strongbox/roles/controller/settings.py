@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from typing import Annotated, ClassVar, Self
+from typing import Annotated, ClassVar, Self, override
 
 from pydantic import AfterValidator, Field, PrivateAttr
-from typing_extensions import override
 
 from strongbox.engine.settings import Port, find_differing_settings, find_duplicate_values
 from strongbox.services import jvm_option_validation

@@ -16,7 +16,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 from botocore.config import Config
@@ -63,7 +63,6 @@ from strongbox.roles.ebs.plan import DEFAULT_ROTATION_DAYS
 from strongbox.roles.ebs.settings import EbsSettings
 from strongbox.roles.ebs.volume_request import VolumeRequest
 
-T = TypeVar("T")
 _READING = ("Describe", "Get", "List")
 CREATED = "created"
 _EXPECTED: dict[str, dict[str, object]] = {
@@ -192,10 +191,10 @@ class EbsAwsClient:
         allowed = ("DryRunOperation", "IncorrectState", "InvalidAttachment.NotFound")
         self.send_request("ec2", operation, done=allowed, DryRun=True, **arguments)
 
-    def _retry_while_throttled(self, send: Callable[[], T]) -> T:
+    def _retry_while_throttled[T](self, send: Callable[[], T]) -> T:
         return self.poll_until(send, lambda _answer: True, retry_if=is_throttled)
 
-    def poll_until(
+    def poll_until[T](
         self,
         look: Callable[[], T],
         is_settled: Callable[[T], bool],
@@ -232,13 +231,13 @@ class EbsAwsClient:
             time.sleep(max(0, min(pause, deadline - time.monotonic())))
             pause = min(pause * 2, _LONGEST_PAUSE_S)
 
-    def find(self, look: Callable[[], T | None]) -> T | None:
+    def find[T](self, look: Callable[[], T | None]) -> T | None:
         """Repeat the AWS lookup *look* until it returns a resource; return None if it finds none
         for up to a minute.
         """
         return self.poll_until(look, lambda found: found is not None, min(_SETTLE_S, self.wait_s))
 
-    def read_until_consistent(self, look: Callable[[], T], is_current: Callable[[T], bool]) -> T:
+    def read_until_consistent[T](self, look: Callable[[], T], is_current: Callable[[T], bool]) -> T:
         """Repeat *look* for up to a minute while its result is outdated, or while KMS does not know
         a key that it has just named.
         """
@@ -709,7 +708,7 @@ class EbsAwsClient:
 
     # Waiting
 
-    def _wait_for_resource(
+    def _wait_for_resource[T](
         self,
         kind: str,
         name: str,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from strongbox.roles.ebs.aws_resource_types import (
     CLUSTER,
@@ -24,7 +24,6 @@ from strongbox.roles.ebs.aws_resource_types import (
     VolumeRef,
 )
 
-T = TypeVar("T")
 _DESCRIPTION = re.compile(
     rf"(vol-[0-9a-f]+) of \S+, ({'|'.join(purpose.value for purpose in SnapshotPurpose)})"
 )
@@ -34,7 +33,7 @@ def parse_tags(item: Mapping[str, Any]) -> dict[str, str]:
     return {tag["Key"]: tag["Value"] for tag in item.get("Tags", [])}
 
 
-def group_by_volume_ref(
+def group_by_volume_ref[T](
     cluster: str, items: Iterable[Mapping[str, Any]], made: Callable[[Mapping[str, Any]], T]
 ) -> dict[VolumeRef, list[T]]:
     """Parse EBS volumes or snapshots with the function *made*, and group them by their host and

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import FunctionCommand, StringCommand
@@ -61,7 +61,6 @@ from strongbox.roles.ebs.reencryption_trial import TRIAL, try_reencryption
 from strongbox.roles.ebs.volume_request import VolumeRequest, repeat_or_begin_request
 from strongbox.system.distros import PackageNeed
 
-T = TypeVar("T")
 Hosts = Mapping[str, EbsHost]
 # Timeout for the host's kernel to see a disk that AWS reports as attached.
 _APPEAR_S = 60
@@ -70,7 +69,7 @@ _RELEASE_S = 20
 _GIB = 1 << 30
 
 
-def run_query_or_abort_deploy(query: Callable[[], T]) -> T:
+def run_query_or_abort_deploy[T](query: Callable[[], T]) -> T:
     """Return the result of a read-only query; if it fails, stop the run before any change."""
     try:
         return query()

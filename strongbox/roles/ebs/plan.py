@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import TypeVar
 
 from strongbox.custody.kms_requests import format_kms_cli_options
 from strongbox.operator_io.errors import OperatorError
@@ -26,8 +25,6 @@ from strongbox.roles.ebs.host.disk_probe import NvmeDisk
 from strongbox.roles.ebs.kms_key_policy import is_same_policy
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 
-K = TypeVar("K")
-V = TypeVar("V")
 EBS_MODEL = "Amazon Elastic Block Store"
 # The rotation period if AWS reports none, as for a key that was set up without one.
 DEFAULT_ROTATION_DAYS = 365
@@ -37,7 +34,7 @@ class EbsRefusedError(OperatorError):
     """An existing key or volume must not be used or changed. One line per reason, with the fix."""
 
 
-def plan_each_collecting_errors(items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
+def plan_each_collecting_errors[K, V](items: Iterable[K], plan: Callable[[K], V]) -> dict[K, V]:
     """Call *plan* for every item, and return the results by item.
 
     :raises EbsRefusedError: if any item is refused, with the reasons for all refused items.

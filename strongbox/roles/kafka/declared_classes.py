@@ -28,7 +28,7 @@ def find_missing_classes(config: Mapping[str, str], archive: Archive) -> list[st
         return []
     try:
         present = list_kafka_classes(archive.source)
-    except (OSError, EOFError, tarfile.TarError, zlib.error):
+    except OSError, EOFError, tarfile.TarError, zlib.error:
         return []  # the check of the archive's digest reports that
     return [
         f"{name}: {archive.source} has no class {item}, so brokers would not start: remove it, or "

@@ -97,7 +97,7 @@ def _public_key_if_new(known: _Keys, writer: str, private: bytes) -> _Keys:
     """Return a list with the public half of a private key, or an empty list if *known* has it."""
     try:
         key = load_pem_private_key(decode_text(private).encode(), None)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name != "secp256r1":
         raise SigningKeyError(

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import gevent
 
@@ -43,7 +43,6 @@ from strongbox.roles.moves.reassignment_assessment import (
     sum_bytes_by_broker,
 )
 
-T = TypeVar("T")
 _PAUSE_S, _PROGRESS_INTERVAL_S = 1.0, 30.0
 # Long enough for a broker restart or a controller failover.
 _PATIENCE_S = 300.0
@@ -75,7 +74,7 @@ class _Patience:
             raise error
 
 
-def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
+def retry_broker_request[T](act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
     """Call *act* until it raises no ProtocolError, and return its result.
 
     :raises ProtocolError: if it still fails *for_s* seconds after the first failure, which may

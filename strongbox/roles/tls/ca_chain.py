@@ -114,7 +114,7 @@ def _is_supported_by_go(constraints: x509.NameConstraints) -> bool:
 def has_same_key(one: x509.Certificate, other: x509.Certificate) -> bool:
     try:
         return one.public_key() == other.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return False
 
 
@@ -540,7 +540,7 @@ def _is_root(ca: x509.Certificate) -> bool:
         return True
     except InvalidSignature:
         is_other_key = True
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         pass
     signer = find_extension(ca, x509.AuthorityKeyIdentifier)
     own = find_extension(ca, x509.SubjectKeyIdentifier)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import math
 import time
-from typing import Any
+from typing import Any, override
 
 from pyinfra import inventory
 from pyinfra.facts.server import Date
-from typing_extensions import override
 
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.current_host import require_fact
@@ -58,5 +57,5 @@ def _read_date(of: Any) -> float:
     """Read the clock of a new host, which must be right before its first certificate is issued."""
     try:
         return float(of.get_fact(Date).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise HostCallError("unexpected output from `date`", host=of.name) from None

@@ -87,7 +87,7 @@ def make_cert_inventory_entry(
 def _key_algorithm_and_bits(certificate: x509.Certificate) -> tuple[str, int]:
     try:
         key = certificate.public_key()
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         key = None
     if isinstance(key, ec.EllipticCurvePublicKey):
         return f"ECDSA {_CURVES.get(key.curve.name, key.curve.name)}", key.key_size

@@ -10,12 +10,11 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import Any
+from typing import Any, override
 
 import gevent
 from cryptography import x509
 from pyinfra import inventory
-from typing_extensions import override
 
 from strongbox.engine.call_format import HostCallError
 from strongbox.engine.current_host import require_fact

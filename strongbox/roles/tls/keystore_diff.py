@@ -9,7 +9,6 @@ import datetime
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -34,8 +33,6 @@ from strongbox.pki.external_ca import (
 )
 from strongbox.pki.keystores import certificate_fingerprints
 from strongbox.roles.tls.renewal_due import renewal_due_time
-
-E = TypeVar("E", bound=x509.ExtensionType)
 
 
 class StoreChangeReason(Enum):
@@ -163,7 +160,7 @@ def compare_keystore(
         leaf, *chain = observed.chain
         findings = list(_compare_certificate(leaf, chain, desired, now))
     # Extensions are parsed lazily, so a malformed certificate can fail during the comparison.
-    except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
+    except ValueError, UnsupportedAlgorithm, x509.DuplicateExtension:
         return [StoreDifference(StoreChangeReason.UNREADABLE)]
     if observed.key_spki_sha256 != private_keys.spki_sha256(leaf):
         detail = "" if observed.key_spki_sha256 else "the key cannot be read"
@@ -342,12 +339,12 @@ def certificate_issue_time(
 def is_issued_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         leaf.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
 
-def find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def find_extension[E: x509.ExtensionType](certificate: x509.Certificate, kind: type[E]) -> E | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

@@ -127,7 +127,7 @@ class ErasureLog:
             self._refuse_links(path)
             try:
                 record = _RECORD.validate_json(read_file(path))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 record = None
             # In another folder, it would outlast `begin`, and be signed in place of the real one.
             if not record or path.parent != self._get_staging_folder(record):

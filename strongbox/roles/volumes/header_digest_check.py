@@ -142,7 +142,7 @@ class Pin:
 
     def with_keys_dated_today(self, *identities: str) -> Pin:
         """Return a copy that records today as these keys' creation date."""
-        today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()  # noqa: UP017
+        today = datetime.datetime.now(datetime.timezone.utc).date().isoformat()
         return replace(self, created={**self.created, **dict.fromkeys(identities, today)})
 
     def with_key_creation_dates_from(self, other: Pin) -> Pin:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.protocol.connection import create_memory_file
 from strongbox.roles.audit.host.journal_recorder import follow_journal
 from strongbox.roles.common.host.os_feature_trials import SelfTest, run_self_tests
 
@@ -27,7 +28,7 @@ def require_self_tests(trials: list[SelfTest], unit: str) -> None:
 
 def explain_rejected_journal_query(unit: str) -> str:
     """Return why journalctl rejects the audit log's query; empty if it accepts it."""
-    stderr, errors = os.dup(2), os.memfd_create("errors")
+    stderr, errors = os.dup(2), create_memory_file("errors")
     os.dup2(errors, 2)  # journalctl inherits it
     try:
         # An accepted query never ends: it yields an entry, or None after a quiet moment.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
@@ -34,8 +33,6 @@ from strongbox.wiring.phases.irreversible_steps import (
 )
 from strongbox.wiring.service_wiring import CONTROLLER_WIRING, KAFKA_WIRING, find_service_wiring
 
-Node = TypeVar("Node", bound=JavaServiceHost)
-Observed = TypeVar("Observed", bound=ServiceState)
 _Query = Callable[[HostQuery[dict[str, str]], str], dict[str, str] | None]
 
 
@@ -234,7 +231,7 @@ def observe_migration_status(
     )
 
 
-def _find_unready_hosts(
+def _find_unready_hosts[Node: JavaServiceHost, Observed: ServiceState](
     lifecycle: ServiceLifecycle[Node, Observed], hosts: Mapping[str, Node]
 ) -> list[str]:
     """Return the hosts whose service is down, does not respond or has an outdated configuration."""

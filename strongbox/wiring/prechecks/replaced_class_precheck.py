@@ -39,5 +39,5 @@ def refuse_changed_classes(here: HostInputs) -> None:
 def _digest_local_classes(archive: str, *names: str) -> dict[str, str]:
     try:
         return digest_classes(open_jars(read_jars_in_tar(archive, "*/libs/*.jar")), names)
-    except (OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error):
+    except OSError, EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error:
         return {}  # the check of the archive's digest reports that, and the host compares again

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
@@ -62,7 +62,6 @@ from strongbox.wiring.prechecks.deployed_commit import (
     record_commit,
 )
 
-T = TypeVar("T")
 CONFIRM = "custody_stale_confirm"
 _PULL = "this folder is out of date: run `git pull`, or get the newest copy"
 _UNPROVEN = "{} may have settings that this folder lacks: see `strongbox help team`"
@@ -357,7 +356,7 @@ def _find_newer_cas(context: HostContext, report: HostStoresReport) -> Iterator[
             yield f"{context.name}: {base} {text}"
 
 
-def _query(probe: HostQuery[T], name: str) -> T | None:
+def _query[T](probe: HostQuery[T], name: str) -> T | None:
     try:
         return get_cached_or_query(probe, name)
     except HostCallError:

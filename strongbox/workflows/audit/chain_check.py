@@ -102,7 +102,7 @@ def _select_checkpoint_text(text: str) -> str:
         report = from_json(text)
         by_host = report["carried"]["baselines"].get("audit.chain", {})
         return "\n".join(line for host in report["hosts"] for line in by_host.get(host, ()))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return text
 
 

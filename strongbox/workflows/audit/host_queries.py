@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
@@ -32,7 +32,6 @@ from strongbox.wiring.audit_log_dirs import (
     optional_audit_dirs,
 )
 
-T = TypeVar("T", AuditSearchResult, ChainReport)
 # Ends only a host that sends pages forever. Twelve full logs of the default size take hours.
 _CHECK_LIMIT_S = 7 * 86_400
 
@@ -82,7 +81,7 @@ def _is_valid_search_result(result: AuditSearchResult, folders: list[str]) -> bo
         return {*result.empty} <= {*folders} and all(
             parse_event(line.encode()) for line in result.lines
         )
-    except (ValueError, OverflowError, OSError):  # a time that is out of range
+    except ValueError, OverflowError, OSError:  # a time that is out of range
         return False
 
 
@@ -105,7 +104,7 @@ def check_host_chains(
     return _query_audit_folders(inventory, check)
 
 
-def _query_audit_folders(
+def _query_audit_folders[T: (AuditSearchResult, ChainReport)](
     inventory: str, query: Callable[[Any, list[str]], T], except_units: tuple[str, ...] = ()
 ) -> Mapping[str, T | NoResponseError]:
     """Call `query` with each host and its audit log folders; return its result or error by host.

@@ -164,7 +164,7 @@ def _renew_each(
     renewed, failures = 0, [*refusals]
     is_brief = len(selected) > _MAX_CERTIFICATES_SHOWN
     for item in selected:
-        own = options | {"operator": item.operator, "listener": item.listener}
+        own: dict[str, Any] = options | {"operator": item.operator, "listener": item.listener}
         try:
             write_bundle(cluster, inventory, item.name, renew=True, is_brief=is_brief, **own)
             renewed += 1

@@ -13,7 +13,7 @@ from strongbox.workflows.new import folder_template
 PIPELINES = {"github": ".github/workflows/kafka.yml", "gitlab": ".gitlab-ci.yml"}
 _TEMPLATES = Path(__file__).parent / "templates"
 # In each template. Raise it when existing folders must update their pipeline.
-_VERSION = b"# strongbox pipeline version 5"
+_VERSION = b"# strongbox pipeline version 6"
 
 
 def write_pipeline(folder: Path, service: str) -> Iterator[str]:

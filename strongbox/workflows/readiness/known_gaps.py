@@ -37,7 +37,7 @@ def find_risks(cluster: Cluster, origin: Collection[str] | None = None) -> list[
             continue
         try:
             applies = gap.condition.evaluate(cluster)
-        except (OSError, CaError):  # a file of the folder cannot be read
+        except OSError, CaError:  # a file of the folder cannot be read
             applies = None
         if applies is not False:
             risks.append(Risk(gap, is_certain=applies is True))

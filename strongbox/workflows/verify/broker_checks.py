@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 from strongbox.compliance.check_types import (
     CheckResult,
@@ -31,7 +30,6 @@ from strongbox.workflows.verify.host.host_state import (
 )
 from strongbox.workflows.verify.model import ExpectedBroker, ExpectedHost
 
-T = TypeVar("T")
 # The znodes that Kafka creates and protects. Left out are /consumers, which Kafka leaves open for
 # old clients, and ephemeral znodes.
 _NODES = ("", "/admin", "/brokers", "/brokers/ids", "/brokers/topics", "/cluster", "/config",
@@ -91,7 +89,7 @@ def make_znode_query(declared: ExpectedHost) -> ZnodeQuery | None:
     return ZnodeQuery(*broker.zookeeper, store.keystore, store.password, nodes, trees, _MAX_ZNODES)
 
 
-def _get_service_response_or_raise(
+def _get_service_response_or_raise[T](
     reply: T | Unreadable | None, service: str, server: tuple[str, int]
 ) -> T:
     """Return the response that Kafka or ZooKeeper (*service*) gave to the host's probe; raise
@@ -105,7 +103,7 @@ def _get_service_response_or_raise(
     return require_readable(reply)
 
 
-def _parse_broker_response(
+def _parse_broker_response[T](
     declared: ExpectedHost, state: HostState, index: int, read: Callable[[bytes], T]
 ) -> T:
     """Decode one of the broker's responses to the verification's config and ACL requests.

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 import gevent
 from pyinfra import inventory, logger
@@ -49,7 +48,6 @@ from strongbox.workflows.verify.host.crash_steps import (
 )
 from strongbox.workflows.verify.model import CheckAnswer, ExpectedHost
 
-T = TypeVar("T")
 _MESSAGES = 200
 _LISTEN_S, _READ_S = 1800, 300  # timeouts; a slow host needs a long time to start Java
 _STEP_S, _SEARCH_S = 3600, 48 * 3600  # time limits; a search reads whole disks
@@ -110,7 +108,7 @@ class CrashTestBroker:
     leads: Callable[[], bool] = lambda: False
 
 
-def _run_step(
+def _run_step[T](
     of: str, step: str, call: HostCall[T], hint: str = _BROKER_LOG, limit_s: int = _STEP_S
 ) -> T:
     """Make a call on the host `of` and return its result.

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from strongbox.compliance.check_types import CheckResult, InspectionError
 from strongbox.workflows.verify.host.host_state import Unreadable
 from strongbox.workflows.verify.model import ExpectedHost
 
-T = TypeVar("T")
 #: Evaluates a check from a host's declared state and its observed state.
 CheckFunction = Callable[[ExpectedHost, Any], CheckResult]
 
 
-def require_readable(value: T | Unreadable | None) -> T:
+def require_readable[T](value: T | Unreadable | None) -> T:
     """Return one value of a host's state.
 
     :raises InspectionError: if the host could not read it, or left it out.

@@ -6,7 +6,7 @@ Such a server is not inspected, so the other checks say nothing about its ports 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from pyinfra.api.exceptions import PyinfraError
 
@@ -36,7 +36,6 @@ from strongbox.wiring.undeclared_voters import (
 )
 from strongbox.workflows.verify.model import MEMBERS_CHECK
 
-_T = TypeVar("_T")
 _FIX = (
     "is not in the inventory, so it was not checked: run `git pull` if this folder is out of date, "
     "or else add it to the inventory"
@@ -92,9 +91,9 @@ def _check_workers(context: HostContext) -> CheckResult:
     return CheckResult(findings, count_with_noun(len(running), "running Connect worker"))
 
 
-def _read_patiently(read: Callable[[], _T | None], what: str) -> _T:
+def _read_patiently[T](read: Callable[[], T | None], what: str) -> T:
     """Return the first result of *read*. There is none for a moment during an election."""
-    results: list[_T] = []
+    results: list[T] = []
 
     def find_problem() -> str:
         try:

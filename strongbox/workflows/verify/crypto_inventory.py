@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields, replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from strongbox.compliance.crypto_assets import (
     Algorithm,
@@ -21,7 +21,6 @@ from strongbox.compliance.cryptoperiods import DATES_SETTING, Cryptoperiods
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.workflows.verify.key_age import FirstListed
 
-T = TypeVar("T")
 # As stored in report.json.
 _TYPE_NAMES = {KeyAsset: "key", CertificateAsset: "certificate", ProtocolAsset: "protocol"}
 
@@ -282,7 +281,7 @@ def _label_observed_or_declared(asset: Asset) -> str:
     return "observed" if asset.is_observed else "declared"
 
 
-def _group_hosts_by_row(rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
+def _group_hosts_by_row[T](rows: Iterable[tuple[T, str]]) -> dict[T, list[str]]:
     hosts: dict[T, list[str]] = {}
     for row, host in rows:
         names = hosts.setdefault(row, [])

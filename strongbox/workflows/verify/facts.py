@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.engine.call_format import HostCallError
@@ -38,7 +38,6 @@ from strongbox.workflows.verify.host.port_scan_types import (
 )
 from strongbox.workflows.verify.model import ExpectedHost
 
-T = TypeVar("T")
 #: A broker may have millions of files, and a firewall may let each port's connection time out.
 PROBE_LIMIT_S = 2 * 3600
 
@@ -146,7 +145,7 @@ def fetch_tls_support(host: Any, declared: ExpectedHost) -> list[TlsSupport]:
     return found
 
 
-def _call_probe(host: Any, call: HostCall[T]) -> T:
+def _call_probe[T](host: Any, call: HostCall[T]) -> T:
     call = call.within(PROBE_LIMIT_S)
     with _explaining_failure():
         earlier = get_prefetched(call, host.name)

@@ -273,7 +273,7 @@ def test_unusable_ssh_key_is_named(ci):
 
 def test_old_python_is_named(ci):
     (ci.root / "python3").symlink_to("/bin/false")
-    assert "Python 3.11" in ci.run("gitlab", "plan", 1, STRONGBOX_INSTALLED="")
+    assert "Python 3.15" in ci.run("gitlab", "plan", 1, STRONGBOX_INSTALLED="")
 
 
 def test_state_is_pushed_after_a_kill_during_the_rebase(ci):

@@ -354,7 +354,7 @@ def test_only_a_broker_certificate_authenticates_as_a_broker(
         ) as talk:
             kafka_api.parse_acls_response(talk(kafka_api.describe_acls_request()))
         passes = True
-    except (OSError, ProtocolError):
+    except OSError, ProtocolError:
         passes = False
     assert passes == (kind == "broker_internal")
 

@@ -50,6 +50,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.x509.oid import NameOID
 
+from strongbox.protocol.connection import create_memory_file
 from tests.support.execution.speed import HANGS_S
 
 REGION = "eu-central-1"
@@ -220,7 +221,7 @@ class FakeAws:
             return
         try:
             data = json.loads(self.state_file.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         with contextlib.suppress(OSError):
             self.set(data.get("kms", "ok"), data.get("imds", "ok"))
@@ -409,7 +410,7 @@ class FakeAws:
             blob = base64.b64decode(ciphertext, validate=True)
             name, _, sealed = blob.partition(b"\n")
             arn = self._key(name.decode())
-        except (ValueError, KmsError):
+        except ValueError, KmsError:
             raise KmsError("InvalidCiphertextException") from None
         if key_id is not None and self._key(key_id) != arn:
             raise KmsError("IncorrectKeyException", "The key ID does not match")
@@ -588,7 +589,7 @@ def _certificate(listen: str) -> tuple[bytes, ssl.SSLContext]:
 
 @contextlib.contextmanager
 def _memory_file(content: bytes) -> Iterator[str]:
-    handle = os.memfd_create("fake-aws")
+    handle = create_memory_file("fake-aws")
     try:
         os.write(handle, content)
         yield f"/proc/self/fd/{handle}"

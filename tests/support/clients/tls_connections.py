@@ -19,7 +19,7 @@ def _is_answered(connection, request=_API_VERSIONS):
         connection.sendall(request)
         with connection.makefile("rb") as reply:
             return bool(reply.read(int.from_bytes(reply.read(4))))
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
 
 
@@ -38,7 +38,7 @@ class TlsClient:
         try:
             with self._connect(session) as connection:
                 return _is_answered(connection)
-        except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+        except ssl.SSLError, ConnectionResetError, BrokenPipeError:
             return False
 
 

@@ -53,7 +53,7 @@ def traces(lab: Lab) -> list[str]:
     for process in Path("/proc").glob("[0-9]*"):
         try:
             words = (process / "cmdline").read_text() + (process / "cgroup").read_text()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
         # One that has ended and that init has not looked at yet has no start time.
         if lab.namespace in words and processes.start_time(int(process.name)) is not None:

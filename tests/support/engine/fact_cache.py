@@ -1,9 +1,10 @@
 """Facts and runs for the fact cache, for several test files."""
 
+from typing import override
+
 from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
-from typing_extensions import override
 
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.facts import lines_before_sentinel

@@ -67,7 +67,7 @@ def serve():
         if "AWS_EC2_METADATA_DISABLED" in run["variables"]:
             read_what_aws_offers()
         modes = (os.O_RDONLY, os.O_WRONLY, os.O_WRONLY)
-        files = [*map(os.open, run["files"], (mode | os.O_NOCTTY for mode in modes))]
+        files = [*map(os.open, run["files"], (mode | os.O_NOCTTY for mode in modes), strict=True)]
         pid = os.fork()
         for number, file in enumerate(files):
             if pid == 0:

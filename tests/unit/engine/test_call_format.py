@@ -117,7 +117,7 @@ def test_the_source_that_is_sent_defines_the_function_and_what_it_uses(function)
         scopes += scope.get_children()
     used = {it.get_name() for scope in scopes for it in scope.get_symbols() if it.is_global()}
     defined = {it.get_name() for it in scopes[0].get_symbols() if it.is_local()}
-    assert used - defined - {*dir(builtins)} == set()
+    assert used - defined - {*dir(builtins), "__conditional_annotations__"} == set()
 
 
 @every_function

@@ -45,7 +45,7 @@ def test_nothing_is_installed_or_printed_when_all_packages_are_present(apt, caps
 
 
 def test_package_that_provides_several_missing_programs_is_listed_once(machine):
-    machine -= {"java", "javac", "keytool", "ssh-keygen"}
+    machine -= {"ssh", "ssh-keygen", f"{prerequisites.HOST_JAVA_BIN}/javac"}
     assert prerequisites.missing(prerequisites.PROGRAMS) == [
         "openssh-client",
         "default-jdk-headless",

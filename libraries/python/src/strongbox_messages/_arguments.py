@@ -88,7 +88,7 @@ def check_inner(inner: Any, *parameters: str) -> None:
         raise TypeError(f"{expected}, not {type(inner).__name__}")
     try:
         signature = inspect.signature(inner, follow_wrapped=False)
-    except (TypeError, ValueError):  # some built-in functions have none
+    except TypeError, ValueError:  # some built-in functions have none
         signature = None
     is_serializer_class = isinstance(inner, type) and "__call__" in dir(inner)
     try:

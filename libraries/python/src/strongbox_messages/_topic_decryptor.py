@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from math import inf
 from random import uniform
 from threading import Event, RLock
 from time import monotonic
-from typing import TypeVar
 
 from cryptography.exceptions import InvalidTag
 
@@ -39,7 +38,6 @@ _CLOSE_POLL_INTERVAL = 0.1  # seconds; a coroutine cannot wait for a thread's ev
 _Decrypt = Callable[[bytes, bytes, None], bytes]
 _Session = tuple[bytes, _Decrypt, float]  # a session's header, decryption function and expiry
 _Position = tuple[str, int | None, int | None]  # a record's topic, partition and offset
-_Value = TypeVar("_Value")
 
 _log = logging.getLogger("strongbox_messages")
 
@@ -101,7 +99,7 @@ class TopicDecryptor:
         ciphertext_at = nonce_at + NONCE
         try:
             return decrypt(value[nonce_at:ciphertext_at], value[ciphertext_at:], None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             error = DecryptionError(
                 "content",
                 "the record fails AES-GCM authentication: it was modified after encryption",
@@ -166,7 +164,7 @@ class TopicDecryptor:
 
     def _accept_plaintext(self) -> bool:
         """Return whether a plaintext record is accepted today, and count it if so."""
-        if self._clear_until is None or datetime.now(timezone.utc).date() > self._clear_until:
+        if self._clear_until is None or datetime.now(UTC).date() > self._clear_until:
             return False
         with self._count_lock:
             self.plaintext_count += 1
@@ -292,7 +290,7 @@ def _no_session(nonce: bytes, data: bytes, associated: None) -> bytes:
     )
 
 
-def _put_bounded(cache: dict[bytes, _Value], limit: int, header: bytes, value: _Value) -> None:
+def _put_bounded[Value](cache: dict[bytes, Value], limit: int, header: bytes, value: Value) -> None:
     cache.pop(header, None)
     if len(cache) >= limit:
         del cache[next(iter(cache))]

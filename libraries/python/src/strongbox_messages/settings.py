@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from datetime import date
 from os import PathLike
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -64,7 +63,6 @@ _FAMILIES = (
 
 
 _Writers = Mapping[str, Sequence[ec.EllipticCurvePublicKey]]
-_Value = TypeVar("_Value")
 
 
 @dataclass(frozen=True)
@@ -140,7 +138,7 @@ class Settings:
                 return f"topic {topic} is excluded by strongbox.{kind}.{name} = {_NONE}"
         return f"strongbox.{family}.{topic} is missing (set it, or check the topic's name)"
 
-    def _unless_replaced(self, values: ByTopic[_Value], topic: str) -> _Value | None:
+    def _unless_replaced[Value](self, values: ByTopic[Value], topic: str) -> Value | None:
         """A pattern's value does not apply to a topic that overrides its keys or writers."""
         name = values.closest(topic)
         if name is None or self.keys.closest(name) != self.keys.closest(topic):
@@ -368,7 +366,7 @@ def _writers(setting: str, items: Sequence[str]) -> _Writers:
         _name(setting, "writer", name)
         try:
             key = load_der_public_key(base64.b64decode(text, validate=True))
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             key = None
         if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name != "secp256r1":
             raise SettingsError(

@@ -181,7 +181,7 @@ def _load_signing_key(settings: Settings) -> ec.EllipticCurvePrivateKey:
     text = secret_file.read(settings.writer_key_file, "signing key")
     try:
         key = load_pem_private_key(text.encode(), None)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name != "secp256r1":
         raise SettingsError(

@@ -82,7 +82,8 @@ def _keep_service_events(
         if event:
             if _is_host_log(log := event_log_name(event.fields)):
                 continue
-            begins[log] = min(event.fields["time"], begins.get(log, event.fields["time"]))
+            time: int = event.fields["time"]
+            begins[log] = min(time, begins.get(log, time))
         yield event
 
 

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from strongbox.engine.host.probe_helpers import CallError, command_stdout, read_file_lines
+from strongbox.protocol.connection import create_memory_file
 from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.host.aligned_device import ALIGNED_UUID
 from strongbox.roles.volumes.host.setup_records import FORMAT_BEGUN, MKFS_BEGUN, read_setup_records
@@ -568,7 +569,7 @@ class Disk:
         until it ends, even if this process is killed.
         """
         # In a file, as a pipe would end the command with SIGPIPE once this process is gone.
-        with os.fdopen(os.memfd_create("stderr"), "r+b") as errors:
+        with os.fdopen(create_memory_file("stderr"), "r+b") as errors:
             result = subprocess.run(
                 command,
                 input=given,

@@ -92,7 +92,7 @@ def list_kept_header_losses(
         return []
     try:
         adoption = header_authentication.assess_header_trust(volume, found, records).adoption
-    except (header_authentication.NotAuthenticError, KeyBackupError):
+    except header_authentication.NotAuthenticError, KeyBackupError:
         return []  # such a header is replaced or refused
     lines = _describe_discarded_keys(adoption) if adoption else []
     return [f"if the header stays, {line}" for line in lines]

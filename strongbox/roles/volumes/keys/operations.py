@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
@@ -55,7 +54,6 @@ from strongbox.roles.volumes.plan import VolumeAction, VolumeRefusal, is_open_wi
 from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
-T = TypeVar("T")
 _done = "done: {}".format
 _REMOVALS = (plan.KeyChange.KILL, plan.KeyChange.FORGET)
 _PRINT_AGAIN = (
@@ -132,7 +130,7 @@ def _log_and_run_key_steps(
     yield make_key_action_command(volume, keys, act)
 
 
-def _call_with_current_header(
+def _call_with_current_header[T](
     volume: LuksVolume, keys: VolumesHost, decide: Callable[[LuksHeader], T]
 ) -> T:
     """Call *decide* with the volume's current LUKS header and return its result. An error stops the

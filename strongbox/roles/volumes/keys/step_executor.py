@@ -10,7 +10,6 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from strongbox.custody import recovery_key_format
 from strongbox.custody.key_backup_file import KeyBackupMetadata
@@ -54,7 +53,6 @@ from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
 
 KEY_STEP_ERRORS = (CustodyError, OperatorError)
 _GZIP = 16 + zlib.MAX_WBITS
-T = TypeVar("T")
 
 
 def fetch_luks_header(runner: Runner, volume: LuksVolume) -> LuksHeader:
@@ -502,7 +500,7 @@ class KeyExecutor:
                 f"rotate-volume-keys --volumes-keyslot-confirm {self.volume.name}/{opened[0]}`"
             )
 
-    def run_call(self, call: HostCall[T]) -> T:
+    def run_call[T](self, call: HostCall[T]) -> T:
         """Make a call that changes the volume, once. Raise `ScriptError` if it fails."""
         return run_key_call(self.runner, call)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.call_format import HostCallError
@@ -12,7 +12,6 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.host.block_device import DiskBusyError, DiskChangedError, WrongKeyError
 from strongbox.roles.volumes.host.volume_setup import zero_sampled_blocks
 
-T = TypeVar("T")
 _DAY_S = 24 * 3600
 #: The time limit of a step that formats, opens or mounts. mkfs may discard a whole disk first, and
 #: a mount may replay a journal.
@@ -49,7 +48,7 @@ def build_zero_new_disk_command(device: str, serial: str) -> CallCommand:
 class Runner(Protocol):
     """Makes calls on a volume's host, as `HostCall.run_on` does."""
 
-    def __call__(self, call: HostCall[T], /) -> T: ...
+    def __call__[T](self, call: HostCall[T], /) -> T: ...
 
 
 class ScriptError(OperatorError):
@@ -64,7 +63,7 @@ class ScriptError(OperatorError):
         self.status, self.kind = status, kind
 
 
-def run_key_call(runner: Runner, call: HostCall[T]) -> T:
+def run_key_call[T](runner: Runner, call: HostCall[T]) -> T:
     """Make a call whose first argument is a device, and raise `ScriptError` if it fails."""
     try:
         return runner(call.labelled(call.arguments[0]))
@@ -75,7 +74,7 @@ def run_key_call(runner: Runner, call: HostCall[T]) -> T:
         raise ScriptError(message, _STATUSES.get(error.kind, 1), error.kind) from None
 
 
-def run_key_query(runner: Runner, call: HostCall[T]) -> T:
+def run_key_query[T](runner: Runner, call: HostCall[T]) -> T:
     """Make a call that changes nothing like `run_key_call`, and repeat it if its reply is cut."""
     for _ in range(_READ_ATTEMPTS - 1):
         try:

@@ -1,5 +1,5 @@
 # Created by `strongbox new --ci github`. `strongbox help ci` lists the settings and secrets.
-# strongbox pipeline version 5
+# strongbox pipeline version 6
 name: kafka
 
 on:
@@ -42,6 +42,7 @@ jobs:
       github.event_name == 'pull_request' || (github.event_name != 'schedule' &&
       github.ref == format('refs/heads/{0}', github.event.repository.default_branch))
     runs-on: ubuntu-latest
+    container: python:3.15
     env:
       STRONGBOX_INSTALLED: "" # this runner is not yours
     steps:

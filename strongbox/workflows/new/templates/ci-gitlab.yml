@@ -1,9 +1,9 @@
 # Created by `strongbox new --ci gitlab`. `strongbox help ci` lists the settings and secrets.
-# strongbox pipeline version 5
+# strongbox pipeline version 6
 stages: [validate, plan, change, check]
 
 default:
-  image: python:3.13
+  image: python:3.15
 
 # Runs unreviewed code, so it gets no secrets and no runner that can reach the hosts.
 validate:

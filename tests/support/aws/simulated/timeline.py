@@ -1,7 +1,6 @@
 """Simulated time, changes that finish later, and eventually consistent reads."""
 
 import heapq
-import itertools
 import time
 from collections import defaultdict
 from copy import deepcopy
@@ -39,7 +38,7 @@ class Timeline:
         self.current = {kind: {} for kind in KINDS}
         self.immediate = False
         self._versions = {kind: defaultdict(list) for kind in KINDS}
-        self._events, self._order, self._event_time = [], itertools.count(), None
+        self._events, self._order, self._event_time = [], 0, None
 
     @property
     def now(self):
@@ -74,7 +73,8 @@ class Timeline:
             finish()
         else:
             due = self.now + self._random.uniform(most_s / 2, most_s)
-            heapq.heappush(self._events, (due, next(self._order), finish))
+            self._order += 1
+            heapq.heappush(self._events, (due, self._order, finish))
 
     def catch_up(self):
         """Finish the changes that are due."""

@@ -357,7 +357,7 @@ class HostStore:
             if path.endswith(".pem"):
                 return keystores.parse_pem_certificates(data)
             return parse_pkcs12_certificates(data, self.files["s.password"].decode())
-        except (StoreError, KeyError, ValueError):
+        except StoreError, KeyError, ValueError:
             return ()
 
     def key(self, path):

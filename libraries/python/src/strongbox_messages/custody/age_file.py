@@ -33,7 +33,7 @@ def is_well_formed(file: bytes) -> bool:
             if len(body[-1]) > _COLUMNS or not _is_stanza(arguments, _decode(b"".join(body))):
                 return False
         return len(_decode(lines[-2][4:])) == _KEY
-    except (StopIteration, ValueError):
+    except StopIteration, ValueError:
         return False
 
 

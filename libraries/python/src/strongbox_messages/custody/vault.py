@@ -181,7 +181,7 @@ class Vault:
             # Just after its expiry, a token's lookup still returns partial data. Vault reports
             # whole seconds, which can be more than the token has left.
             return sent_at + data["ttl"] - 1 if data.get("creation_ttl") else inf
-        except (AttributeError, KeyError, TypeError):
+        except AttributeError, KeyError, TypeError:
             return None
 
     def _send(
@@ -319,7 +319,7 @@ def _describe_request(action: str, key_id: str) -> str:
 def _binary(text: str, what: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise _unexpected_response_error(what) from None
 
 
