@@ -24,7 +24,7 @@ _README = """\
 Created by `strongbox new`. To work on it from another machine, run in this folder:
 
 ```sh
-python3 -m venv .venv && . .venv/bin/activate
+python3.15 -m venv .venv && . .venv/bin/activate
 pip install --require-hashes -r requirements.lock
 pip install --no-deps --no-build-isolation -r requirements.txt
 ```

@@ -103,6 +103,7 @@ def test_host_code_needs_no_python_newer_than_the_oldest_supported(sent, distinc
     """The analysis is static, so it misses changes in behaviour, such as a socket's exceptions."""
     is_module = isinstance(sent, str)
     text = Path(find_spec(sent).origin).read_text() if is_module else distinct_code[sent]
+    ast.parse(text, feature_version=OLDEST)  # vermin misses some newer syntax
     config = vermin.Config()
     config.set_parse_comments(False)  # no comment may exempt a line
     found = vermin.visit(text, config)
