@@ -35,7 +35,7 @@ def test_a_recorded_process_is_ended(tmp_path, sleeper):
 
 def test_process_that_ignores_sigterm_is_killed(tmp_path):
     stubborn = subprocess.Popen(
-        ["sh", "-c", "trap '' TERM; echo ready; while :; do read _; done"],
+        ["sh", "-c", "trap '' TERM; echo ready; read _"],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE,
     )  # fmt: skip
     assert stubborn.stdout.readline() == b"ready\n"
