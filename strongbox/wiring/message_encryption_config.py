@@ -43,6 +43,8 @@ _DECRYPT = {
     "value.deserializer": "strongbox.messages.DecryptingDeserializer",
     # Auto-commit would commit records that are still waiting for their decryption key.
     "enable.auto.commit": "false",
+    # With Kafka's default, a restart before a partition's first commit would skip those records.
+    "auto.offset.reset": "earliest",
 }
 
 

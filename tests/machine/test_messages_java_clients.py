@@ -159,7 +159,6 @@ class Applications:
         }
         if "share" not in kind:
             own |= {
-                "auto.offset.reset": "earliest",
                 "auto.commit.interval.ms": 100,
                 "group.instance.id": "one",  # a restart need not wait for a session to expire
             }
@@ -347,13 +346,15 @@ def test_console_with_invalid_settings_reads_nothing(applications):
     [
         ("object", {}, "passed as an object refuses auto-commit"),
         ("class", {"group.protocol": "consumer"}, "a background thread auto-commits"),
+        ("class", {}, "auto.offset.reset is missing"),
         ("share", {}, "a share consumer cannot read encrypted topics"),
         ("console-share", {}, "a share consumer cannot read encrypted topics"),
     ],
-    ids=["object", "protocol", "share", "console-share"],
+    ids=["object", "protocol", "reset", "share", "console-share"],
 )
 def test_consumer_that_could_lose_records_is_refused(applications, kind, more, reason):
-    defaults = without(applications.bundle(), "enable.auto.commit", "interceptor.classes")
+    left_out = ("enable.auto.commit", "auto.offset.reset", "interceptor.classes")
+    defaults = without(applications.bundle(), *left_out)
     consumer = applications.start(kind, "shop-orders", properties=defaults | more)
     hears(consumer, reason)
     assert "order " not in consumer.finish() and consumer.process.returncode == 1

@@ -45,7 +45,9 @@ public class PlainClients {
             case "share" -> share(properties, null, topic);
             case "share-object" -> {
                 Deserializer<String> values = configured(properties);
-                properties.remove("enable.auto.commit"); // which Kafka refuses
+                // Kafka refuses both for a share consumer.
+                properties.remove("enable.auto.commit");
+                properties.remove("auto.offset.reset");
                 share(properties, values, topic);
             }
             case "produce" -> produce(properties, topic, arguments[3]);

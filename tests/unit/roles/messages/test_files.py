@@ -221,7 +221,7 @@ def test_java_properties_configure_the_encrypting_and_decrypting_serdes(site):
     assert "properties.strongbox.settings.file=/etc/billing/messages.properties\n" in spring
     assert "import=file:/etc/billing/client-messages-spring.properties:" in spring.splitlines()[0]
     assert "consumer.value-deserializer=strongbox.messages.DecryptingDeserializer\n" in spring
-    assert "enable.auto.commit=false\n" in decrypts
+    assert "enable.auto.commit=false\nauto.offset.reset=earliest\n" in decrypts
     for text in (encrypts, decrypts, spring):
         assert "interceptor.classes=strongbox.messages.PlaintextGuard\n" in text
     assert "JmxReporter,strongbox.messages.PlaintextGuardCheck\n" in encrypts

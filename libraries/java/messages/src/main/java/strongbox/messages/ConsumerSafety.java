@@ -39,9 +39,21 @@ final class ConsumerSafety {
                             + "were never delivered: call configure() with all of the consumer's "
                             + "properties, including bootstrap.servers");
         }
-        if (properties.get("group.id") == null || isAutoCommitOff(properties)) {
+        if (properties.get("group.id") == null) {
             return;
         }
+        if (!isAutoCommitOff(properties)) {
+            requireSafeAutoCommit(properties);
+        }
+        if (properties.get("auto.offset.reset") == null) {
+            throw new ConfigException(
+                    "auto.offset.reset is missing, so a restart before a partition's first commit "
+                            + "would skip the records that waited for their key: set it to "
+                            + "earliest");
+        }
+    }
+
+    private static void requireSafeAutoCommit(Map<String, ?> properties) {
         if (hasValue(properties, "group.protocol", "consumer")) {
             throw new ConfigException(
                     "with group.protocol=consumer, a background thread auto-commits records that "

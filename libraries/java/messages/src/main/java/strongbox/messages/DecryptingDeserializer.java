@@ -20,6 +20,7 @@ import org.apache.kafka.common.serialization.Deserializer;
  * properties.put("strongbox.deserializer", StringDeserializer.class);
  * properties.put("strongbox.settings.file", "messages.properties");
  * properties.put("enable.auto.commit", false);
+ * properties.put("auto.offset.reset", "earliest");
  * }</pre>
  *
  * <p>{@code strongbox.deserializer} names the inner one. It gets all properties, but only the

@@ -24,6 +24,7 @@ class ConsumerSafetyTest {
     void settings() {
         TestService.Factory.service = new TestService();
         properties = TestSettings.in(folder);
+        properties.put("auto.offset.reset", "earliest");
     }
 
     private void configure() {
@@ -69,6 +70,17 @@ class ConsumerSafetyTest {
         properties.put("enable.auto.commit", " False ");
         configure();
         assertThrows(StoppedError.class, () -> readUnknownTopic(deserializer));
+    }
+
+    @Test
+    void groupMustSayWhereItStarts() {
+        properties.remove("auto.offset.reset");
+        properties.put("enable.auto.commit", false);
+        configure();
+        properties.put("group.id", "billing");
+        assertRefused("auto.offset.reset is missing", this::configure);
+        properties.put("auto.offset.reset", "latest");
+        configure();
     }
 
     @Test
