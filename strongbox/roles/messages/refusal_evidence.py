@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from strongbox.compliance.check_types import CheckResult, PassEvidence
+from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.kafka_api import UNKNOWN_TOPIC, format_kafka_error
 from strongbox.roles.messages.evidence import describe_allowed_plaintext, topics_allowing_plaintext
@@ -27,6 +28,20 @@ def list_probe_topics(settings: MessagesSettings) -> dict[str, str]:
     return probes
 
 
+def list_failed_probes(settings: MessagesSettings, answer: BrokerRefusals) -> dict[str, int]:
+    """Return a broker's error code for each name or pattern in which it had to refuse plaintext,
+    and did not.
+    """
+    probes, today = list_probe_topics(settings), str(today_utc())
+    errors = answer.other_errors
+    failed = {name: errors[topic] for topic, name in probes.items() if topic in errors}
+    for topic, code in errors.items():
+        declared = settings.find_topic_settings(topic)
+        if topic not in probes and declared and declared.clear_until < today:
+            failed[topic] = code
+    return failed
+
+
 def evaluate_refusals(
     settings: MessagesSettings, servers: Sequence[str], answers: Sequence[BrokerRefusals]
 ) -> CheckResult:
@@ -35,9 +50,8 @@ def evaluate_refusals(
     findings, unknown = [], []
     for server, answer in zip(servers, answers, strict=True):
         names_by_error: dict[int, list[str]] = {}
-        for topic, name in probes.items():
-            if topic in answer.other_errors:
-                names_by_error.setdefault(answer.other_errors[topic], []).append(name)
+        for name, code in list_failed_probes(settings, answer).items():
+            names_by_error.setdefault(code, []).append(name)
         # Only a broker that has let the record pass looks for its partition.
         if accepting := names_by_error.pop(UNKNOWN_TOPIC, None):
             findings.append(

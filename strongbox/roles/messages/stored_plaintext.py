@@ -21,7 +21,7 @@ from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.kafka_api import UNKNOWN_TOPIC
 from strongbox.roles.messages.evidence import describe_allowed_plaintext
 from strongbox.roles.messages.host.plaintext_search import OffsetRange, SearchResult, TopicSurvey
-from strongbox.roles.messages.refusal_evidence import list_probe_topics
+from strongbox.roles.messages.refusal_evidence import list_failed_probes
 from strongbox.roles.messages.settings import MessagesSettings
 
 UNGUARDED_LIMIT_S, GUARDED_LIMIT_S = 300, 15
@@ -54,7 +54,7 @@ def evaluate_stored_records(
     """
     before = _parse_baseline(baseline)
     accepting = _list_names_accepting_plaintext(settings, survey)
-    is_tested = not any(it.problem or it.other_errors for it in survey.refusals)
+    is_tested = not any(it.problem or list_failed_probes(settings, it) for it in survey.refusals)
     progress: dict[OffsetRange, _Progress] = {}
     searched = []
     for partition in survey.partitions:
@@ -123,8 +123,9 @@ def _covers(name: str, topic: str) -> bool:
 def _list_names_accepting_plaintext(settings: MessagesSettings, survey: TopicSurvey) -> set[str]:
     return {
         name
-        for topic, name in list_probe_topics(settings).items()
-        if any(it.other_errors.get(topic) == UNKNOWN_TOPIC for it in survey.refusals)
+        for answer in survey.refusals
+        for name, code in list_failed_probes(settings, answer).items()
+        if code == UNKNOWN_TOPIC
     }
 
 

@@ -144,6 +144,17 @@ def test_brokers_pass_once_they_refuse_plaintext_and_the_test_stores_nothing(top
     assert outcome is CheckOutcome.UNKNOWN and text.startswith("127.0.0.1:1 could not be tested")
 
 
+def test_former_rule_that_exempts_one_topic_of_a_pattern_is_a_finding(topic):
+    topic.declare(clear_until="9999-12-31")
+    former = desired_access_state(topic.cluster).acls
+    topic.declare(f"{topic.name[:-1]}*")
+    topic.apply(former | desired_access_state(topic.cluster).acls)
+    outcome, text = topic.verify()[0]
+    assert outcome is CheckOutcome.FINDING and f"accepts plaintext in {topic.name}:" in text
+    topic.apply()
+    assert topic.verify()[0][0] is CheckOutcome.HOLDS
+
+
 def test_plaintext_from_before_the_declaration_is_found_in_each_codec_until_it_is_deleted(topic):
     topic.send(*topic.encrypt(300), None, PLAINTEXT, *topic.encrypt(300))
     topic.apply()

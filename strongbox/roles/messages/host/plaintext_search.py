@@ -68,21 +68,33 @@ class SearchResult(NamedTuple):
 
 
 def survey_topics(connection: ServerConnection, probed: list[str], pattern: str) -> TopicSurvey:
-    """Test the brokers' refusal for some topics, and list the partitions of those in a pattern."""
-    refusals = probe_refusals(connection, probed)
+    """Test the brokers' refusal, and list the partitions of the topics in a pattern.
+
+    :param probed: topics to test beside those, whether or not they exist.
+    """
     try:
         topics = query_any_server(connection, lambda ask: _TOPIC_IDS(ask, None, *[False] * 3))
-        ids = {topic["name"]: topic["id"] for topic in topics["topics"]}
+    except (OSError, ProtocolError) as error:
+        return TopicSurvey(probe_refusals(connection, probed), [], _describe_error(error))
+    ids = {topic["name"]: topic["id"] for topic in topics["topics"]}
+    # An undeclared rule for a single topic would override that of its pattern.
+    existing = [name for name in ids if re.fullmatch(pattern, name)]
+    refusals = probe_refusals(connection, sorted({*probed, *existing}))
+    try:
         metadata = query_any_server(connection, fetch_cluster_metadata)
         wanted = [it for it in metadata.partitions if re.fullmatch(pattern, it.topic)]
         starts, ends = fetch_partition_offsets(connection, metadata, wanted, EARLIEST, LATEST)
     except (OSError, ProtocolError) as error:
-        return TopicSurvey(refusals, [], str(error) or type(error).__name__)
+        return TopicSurvey(refusals, [], _describe_error(error))
     partitions = [
         OffsetRange(topic, ids.get(topic, "new"), number, start, ends[topic, number])
         for (topic, number), start in sorted(starts.items())
     ]
     return TopicSurvey(refusals, partitions, "")
+
+
+def _describe_error(error: Exception) -> str:
+    return str(error) or type(error).__name__
 
 
 def search_plaintext(
@@ -121,7 +133,7 @@ def _search_ranges(
                     result = _search_next_batches(transports[leader], wanted, result.reached)
             except (OSError, ProtocolError) as error:
                 transports.pop(leader, None)  # a late response would be taken for the next one
-                result = result._replace(problem=str(error) or type(error).__name__)
+                result = result._replace(problem=_describe_error(error))
             results.append(result)
     return results
 

@@ -171,3 +171,10 @@ def test_refusal_needs_every_broker(answer, outcome):
     result = evaluate_refusals(load(), ["a:1", "b:1"], [REFUSES, answer])
     (found,) = evaluate_check(checks.check_refusal.check, "kafka1", lambda: result)
     assert found.outcome is outcome
+
+
+@pytest.mark.parametrize(("topic", "is_finding"), [("shop-cards", True), ("shop-old", False)])
+def test_each_topic_of_a_pattern_must_be_refused_unless_it_allows_plaintext(topic, is_finding):
+    settings = load({"shop-*": ORDERS, "shop-old": ORDERS | {"clear_until": "9999-12-31"}})
+    result = evaluate_refusals(settings, ["a:1"], [BrokerRefusals({topic: 3}, "")])
+    assert bool(result.findings) is is_finding
