@@ -166,7 +166,7 @@ def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
     consumer.assign(_places("orders.refused"))
     values = [record.value() for record in consumer.consume(2, 30)]
     consumer.close()
-    assert values == [damaged, stranger]
+    assert values == [None, stranger], "plaintext is not copied"
     writers = f"{known['strongbox.writers.orders']}, new:{public}"
     later = {"strongbox.writers.orders": writers, "strongbox.renamed.orders.refused": "orders"}
     assert Decryptor({**known, **later}).decrypt(stranger, "orders.refused") == b"stranger"
