@@ -142,6 +142,11 @@ def test_text_is_refused_in_each_kind_of_streams_topic(check, suffix):
         assert check([value], topic=f"shop-{suffix}") == "PLAINTEXT"
 
 
+def test_avro_is_refused_in_a_store_that_is_named_like_a_joins(check):
+    avro = b"\0\0\0\0\7" + b"&4111 1111 1111 1111"
+    assert check([avro], topic="shop-subscription-store-changelog") == "PLAINTEXT"
+
+
 @pytest.mark.parametrize("codec", CODECS)
 def test_batch_larger_than_the_buffer_is_checked_to_its_end(check, codec):
     values = [HEADER + bytes(1_500_000), *(make_message(TOPIC) for _ in range(3000))]

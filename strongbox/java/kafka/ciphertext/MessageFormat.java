@@ -5,7 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
 
 /**
- * Makes a reader's checks 1 to 6 of docs/message-format.md, which need no key and no settings, on
+ * Makes a reader's checks 1 to 6 of libraries/message-format.md, which need no key and no settings, on
  * the messages of one topic.
  */
 final class MessageFormat {

@@ -15,12 +15,15 @@ final class ValueFormat {
     private static final int SAME_AS_PRIOR = -2;
     private static final int HAS_NO_HASH = 0x80;
     private static final int HASH_BYTES = 16;
+    /** Instructions 0 and 1 delete a subscription. */
+    private static final int MIN_STORED_INSTRUCTION = 2;
     private static final int MAX_INSTRUCTION = 3;
     private static final int SIZE_PER_ELEMENT = 1;
 
     /** By the end of the topic's name. Streams numbers the joins that have no name. */
     private enum Kind {
-        SUBSCRIPTION("-subscription-(registration(-\\d+)?-topic|(store|state-store-\\d+)-changelog)"),
+        SUBSCRIPTION("-subscription-registration(-\\d+)?-topic"),
+        STORED_SUBSCRIPTION("-subscription-(store|state-store-\\d+)-changelog"),
         RESPONSE("-subscription-response(-\\d+)?-topic"),
         CHANGELOG("-changelog"),
         REPARTITION("-repartition"),
@@ -65,7 +68,8 @@ final class ValueFormat {
         }
         long end = input.offset() + length;
         switch (kind) {
-            case SUBSCRIPTION -> checkSubscription(input, end);
+            case SUBSCRIPTION -> checkSubscription(input, end, 0);
+            case STORED_SUBSCRIPTION -> checkSubscription(input, end, MIN_STORED_INSTRUCTION);
             case RESPONSE -> checkResponse(input, end);
             case REPARTITION -> checkChange(input, end);
             default -> {
@@ -80,10 +84,12 @@ final class ValueFormat {
     }
 
     /** {@code SubscriptionWrapperSerde}, of a foreign-key join: a hash and a key, no message. */
-    private void checkSubscription(RecordInput input, long end) throws IOException {
+    private void checkSubscription(RecordInput input, long end, int minInstruction)
+            throws IOException {
         int first = readByte(input, end);
         int instruction = readByte(input, end);
-        Refusal.PLAINTEXT.unless((first & ~HAS_NO_HASH) <= 1 && instruction <= MAX_INSTRUCTION);
+        Refusal.PLAINTEXT.unless((first & ~HAS_NO_HASH) <= 1);
+        Refusal.PLAINTEXT.unless(minInstruction <= instruction && instruction <= MAX_INSTRUCTION);
         skip(input, (first & HAS_NO_HASH) == 0 ? HASH_BYTES : 0, end);
         input.skipTo(end);
     }
