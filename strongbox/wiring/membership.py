@@ -136,7 +136,8 @@ def _is_anchor_foreign(evidence: Evidence) -> bool:
     # The hosts are new or locked, or the anchor has no ID yet. A name alone proves nothing: it
     # must be that of a broker in use, or of the host whose volumes a new one has taken over.
     listed = {name for name, is_broker in evidence.certified.items() if is_broker}
-    in_use = {host.hostname for host in evidence.inventory}.difference(evidence.unused)
+    candidates = [it for it in evidence.inventory if it.broker_id is not None or not listed]
+    in_use = {host.hostname for host in candidates}.difference(evidence.unused)
     taken_over = {
         host.former_hostname for host in evidence.inventory if host.former_hostname != host.hostname
     }

@@ -73,3 +73,11 @@ def test_each_step_from_two_brokers_to_one_is_refused_as_unsupported(brokers, fa
 def test_common_host_name_does_not_make_it_the_same_cluster(is_broker, evidence, is_foreign):
     classes = _classify(certified={"kafka1.test": is_broker, "other.test": True}, **evidence)
     assert (classes["other.test"] is Membership.FOREIGN) == is_foreign
+
+
+def test_controller_with_the_name_of_another_clusters_broker_does_not_make_it_that_cluster():
+    inventory = [InventoryHost("kafka1", "kafka1.test"), InventoryHost("new", "new.test", 1)]
+    certified = {"kafka1.test": True, "other.test": True}
+    evidence = Evidence(inventory, certified, anchored_id="a", unused=["new.test"])
+    classes = {it.hostname: it.membership for it in classify_hosts(evidence)}
+    assert classes["other.test"] is Membership.FOREIGN
