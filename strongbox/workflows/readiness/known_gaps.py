@@ -163,6 +163,17 @@ _GAPS = (
         page="backup.md#restore-a-cluster-from-snapshots",
     ),
     KnownGap(
+        "whole-machine-restore",
+        Severity.MEDIUM,
+        GapKind.DEFECT,
+        when.ALWAYS,
+        title="A restored machine can serve its old ACLs",
+        statement="A host that is restored with its root disk cannot notice that. If it opens its "
+        "volumes by itself, it serves the snapshot's ACLs, passwords and revocations.",
+        fix="Keep applications away from it with the firewall until the restore is complete.",
+        page="backup.md#restore-a-cluster-from-snapshots",
+    ),
+    KnownGap(
         "extra-keyslot",
         Severity.LOW,
         GapKind.CLOSABLE,
