@@ -43,7 +43,6 @@ from strongbox.services.awaited_services import require_services_checked
 from strongbox.services.restored_metadata import keep_newest_metadata
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
-from strongbox.wiring.live_hosts import refuse_live_hosts
 from strongbox.wiring.missed_work import advise_on_missed_work, prefetch_missed_work
 from strongbox.wiring.replaced_hosts import find_replaced_hosts
 from strongbox.wiring.restored_quorums import list_restored_quorums
@@ -58,14 +57,13 @@ def unlock(*, reports_missed_work: bool = True) -> None:
 
     - Its SSH host key is known (`runtime.preflight`, before pyinfra connects).
     - It proves its pin, or the fingerprint on its console (`engine.host_identity`, in
-      `begin_deploy`). In that case, no other host reaches its services (`refuse_live_hosts`).
+      `begin_deploy`). In that case, no other host reaches its services (`wiring.live_hosts`).
     - The folder has the hosts' current key backups (`wiring.prechecks.stale_folder`, there too).
     - It is not revoked (`runtime.membership_steps`, there too).
     - Its LUKS headers are authentic (`roles.volumes.keys.header_authentication`, when unlocking).
     """
     cluster = begin_deploy()
     context = get_host_context(cluster, host.name)
-    refuse_live_hosts(cluster)
     if are_disks_restored(context.volumes):
         _open_restored_disks(context)
         return

@@ -323,7 +323,7 @@ def _enroll_host(host: Any, former: HostPin, has_volumes: bool) -> HostPin:
     :raises SessionError: if the host has no safe place for a key.
     """
     try:
-        certificate = normalize_certificate(_create_identity(host, has_volumes))
+        certificate = normalize_certificate(_create_identity(host, former, has_volumes))
     except HostCallError as error:
         raise _make_failure(host, error.reason) from None
     except ValueError:
@@ -364,7 +364,7 @@ def _make_failure(host: Any, reason: str) -> SessionError:
     return SessionError(f"{host.name}: it could not be pinned: {reason}")
 
 
-def _create_identity(host: Any, has_volumes: bool) -> bytes:
+def _create_identity(host: Any, former: HostPin, has_volumes: bool) -> bytes:
     """Return the certificate of a key in the host's TPM or, failing that, on an encrypted disk."""
     if not (problem := _find_tpm_problem(host)):
         try:
@@ -379,7 +379,10 @@ def _create_identity(host: Any, has_volumes: bool) -> bytes:
         )
     if problem != _NO_TPM:
         logger.warning(f"{host.name}: its TPM is not used for its identity: {problem}")
-    return host_call(disk_identity.provide_disk_identity).run_on(host)
+    certificate = host_call(disk_identity.provide_disk_identity).run_on(host)
+    if former.is_newer_than(certificate):  # a restored disk has a key that was retired
+        return host_call(disk_identity.provide_disk_identity, True).run_on(host)
+    return certificate
 
 
 def _find_tpm_problem(host: Any) -> str:

@@ -117,6 +117,14 @@ class HostPin:
         name = subject.rfc4514_string().removeprefix("CN=")
         return name if name in (ON_VOLUME, ON_ROOT_DISK) else IN_TPM
 
+    def is_newer_than(self, certificate: bytes) -> bool:
+        """Return whether the pinned key was created after that of another certificate."""
+        if not self.certificate:
+            return False
+        pinned = x509.load_pem_x509_certificate(self.certificate.encode())
+        other = x509.load_pem_x509_certificate(certificate)
+        return pinned.not_valid_before_utc > other.not_valid_before_utc
+
     def trust_console(self, fingerprint: str) -> None:
         self.substitutes[fingerprint] = Proof.CONSOLE
         self.has_given_fingerprint = True

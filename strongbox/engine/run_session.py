@@ -23,7 +23,7 @@ from pyinfra.api.state import BaseStateCallback
 from strongbox import version
 from strongbox.engine import host_enrollment, pyinfra_patches, ssh_channel
 from strongbox.engine.changes import warn_of_destructive_change
-from strongbox.engine.host.identity_files import ON_VOLUME, PINNED_MARKER
+from strongbox.engine.host.identity_files import PINNED_MARKER
 from strongbox.engine.host_identity import HostIdentityError, allow_unlock_on_ssh_key, get_pin
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
@@ -204,19 +204,17 @@ def _admit_hosts(hosts: Sequence[Any], exclusive: bool) -> None:
     host_enrollment.enroll_once_approved(over_ssh, may_change, _run_on_all_hosts)
 
 
-def find_hosts_that_claim_to_be_locked(hosts: Sequence[Any]) -> dict[str, HostIdentityError]:
-    """Return the refusal of each connected host that only its console can prove, by name."""
+def find_unproven_hosts(hosts: Sequence[Any]) -> dict[str, HostIdentityError]:
+    """Return the refusal of each connected host that does not prove its pin, by name."""
 
     def test(host: Any) -> None:
         tune_ssh_connection(host)
         with suppress(SessionError, FrameError):  # the run reports any other when it begins
             ssh_channel.require_identity(host)
 
-    pins = {host: pin for host in hosts if (pin := get_pin(host)) and pin.place == ON_VOLUME}
+    pins = {host: pin for host in hosts if (pin := get_pin(host))}
     _run_on_all_hosts(test, [host for host in pins if _get_ssh_transport(host) is not None])
-    return {
-        host.name: pin.refusal for host, pin in pins.items() if pin.refusal and pin.claims_locked
-    }
+    return {host.name: pin.refusal for host, pin in pins.items() if pin.refusal}
 
 
 def lock_single_host(host: Any, exclusive: bool) -> None:

@@ -25,6 +25,7 @@ from strongbox.runtime.membership_steps import refuse_revoked_hosts
 from strongbox.wiring.access import prefetch_revocation_state
 from strongbox.wiring.cluster_origin import plan_origin_update
 from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.live_hosts import refuse_live_hosts
 from strongbox.wiring.phases.migration_status import (
     prefetch_migration_phases,
     refuse_zookeeper_removal,
@@ -34,8 +35,8 @@ from strongbox.wiring.prechecks.stale_folder import require_current_folder
 
 
 def begin_deploy(prefetch_all: bool = False) -> Cluster:
-    """Lock the current host for this run, refuse an outdated folder and a revoked host, and return
-    the cluster that the inventory declares.
+    """Lock the current host for this run, refuse an impostor, an outdated folder and a revoked
+    host, and return the cluster that the inventory declares.
 
     :param prefetch_all: read everything that ``deploys/site.py`` needs in the first command.
     """
@@ -43,6 +44,7 @@ def begin_deploy(prefetch_all: bool = False) -> Cluster:
     once_per_run("dropped properties", _warn_of_overridden_config_dicts)
     options = run_options.get_run_options()
     declared = get_cluster_in_current_phase(options.absent)
+    refuse_live_hosts(declared)
     if is_kraft_only := declared.controllers and not declared.has_zookeeper:
         prefetch_migration_phases(declared)
     if prefetch_all:

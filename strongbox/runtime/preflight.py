@@ -199,39 +199,44 @@ def _exit_for_failures(failures: Sequence[str]) -> None:
 def _leave_out_unreachable_hosts(state: Any, reporter: RunReporter | None) -> None:
     """Connect, and skip the hosts that are down, if Kafka can run on the others.
 
-    For a renewal, a locked host that cannot prove its identity is down too.
+    For a renewal, a host that does not prove its identity is down too.
     """
     cluster, options = get_declared_cluster(), get_run_options()
     hosts = [host for host in state.inventory if host.name not in options.absent]
     state.pool.map(lambda host: host.connect(), hosts)
     down = [host for host in hosts if not host.connected]
-    locked: dict[str, host_identity.HostIdentityError] = {}
+    unproven: dict[str, host_identity.HostIdentityError] = {}
     if all(deploy.name != "unlock" for deploy in options.deploys):
-        locked = run_session.find_hosts_that_claim_to_be_locked(
+        unproven = run_session.find_unproven_hosts(
             [host for host in hosts if host.connected and not host_identity.is_confirmed(host)]
         )
-    if not (down or locked):
+    if not (down or unproven):
         return
-    cluster = replace(cluster, lost=frozenset([*locked, *(host.name for host in down)]))
+    cluster = replace(cluster, lost=frozenset([*unproven, *(host.name for host in down)]))
     absent = cluster.excluded_down_hosts
     selected = [host for host in hosts if host.name not in absent and state.is_host_in_limit(host)]
     if not selected or find_reasons_not_to_skip(cluster, [DeployNeeds(kafka=True)], absent):
         if down:
             raise _make_unreachable_error(state, down, reporter)
-        raise PreflightError(str(host_enrollment.merge_refusals([*locked.values()])))
+        raise PreflightError(str(host_enrollment.merge_refusals([*unproven.values()])))
     run = get_run_state()
     run.cluster, run.options = cluster, replace(options, absent=absent)
     state.limit_hosts = selected
-    _report_hosts_left_out([*locked], [host.name for host in down], reporter)
+    _report_hosts_left_out(unproven, [host.name for host in down], reporter)
     fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
     fail_at_end(format_catch_up_step(cluster, options.deploys, is_essential=True))
 
 
 def _report_hosts_left_out(
-    locked: Sequence[str], down: Sequence[str], reporter: RunReporter | None
+    unproven: Mapping[str, host_identity.HostIdentityError],
+    down: Sequence[str],
+    reporter: RunReporter | None,
 ) -> None:
-    for name in sorted(locked):
-        fail_at_end(f"{name} says that it is locked, and was left out")
+    for name, refusal in sorted(unproven.items()):
+        if refusal.pins[name].claims_locked:
+            fail_at_end(f"{name} says that it is locked, and was left out")
+        else:
+            fail_at_end(f"{name} was left out: {refusal.format_line(name)}")
     for name in sorted(down):
         error_lines = reporter.causes.get(name, ()) if reporter else ()
         cause = "".join(f" ({line})" for line in error_lines)

@@ -51,6 +51,10 @@ host_identity.allow_unlock_on_ssh_key([host])
 {_LOCK}
 server.shell("cp /etc/device /run/open || :")
 {_PIN.format(True)}{_SECRET}"""
+ANY_DEPLOY = f"""{_BEGIN}
+from strongbox.runtime.deploy_startup import begin_deploy
+begin_deploy()
+{_SECRET}"""
 LIVE = f"""{_BEGIN}{_LOCK}
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.wiring.live_hosts import refuse_live_hosts
@@ -202,6 +206,26 @@ def test_new_volume_gets_the_key_from_memory_or_a_new_one_after_the_console(oper
     install(operator)
 
 
+@takes_long
+def test_restored_volume_does_not_bring_a_replaced_key_back(operator):
+    install(operator)
+    retired, device = operator.pin.read_text(), operator.one.read("etc/device").decode()
+    snapshot = Path(device).read_bytes()
+    for restore in (
+        lambda: format_volume(operator.one),
+        lambda: Path(device).write_bytes(snapshot),
+    ):
+        operator.one.boot()
+        restore()
+        operator.refuses(LOCKED, code=SITE)
+        open_volume(operator.one)
+        ended(operator.deploy(*from_console(operator.one), code=SITE), 0, "in place of sha256")
+        assert operator.one.take_secret() and operator.pin.read_text() != retired
+    operator.one.boot()
+    open_volume(operator.one)
+    install(operator)
+
+
 def test_host_that_claims_to_be_new_needs_one_confirmation(operator):
     install(operator)
     operator.inventory.all["volumes_unlock_on_ssh_key"] = True
@@ -256,6 +280,17 @@ def test_renewal_leaves_a_locked_host_out(operator):
     assert len(operator.one.commands) == 1
 
 
+@takes_long
+def test_renewal_leaves_a_host_with_a_cleared_tpm_out(operator):
+    (operator.one.folder / "no-tpm").unlink()
+    install(operator)
+    operator.one.boot(new_tpm=True)
+    operator.one.commands.clear()
+    renewal = ("pyinfra", "cluster.py", "strongbox.deploys.rotate_certs.rotate_certs", "-y")
+    ended(operator.run(*renewal), 1, f"kafka1 was left out: {REFUSED}")
+    assert len(operator.one.commands) == 1
+
+
 def _serve_tls(listener, identity):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(identity)
@@ -277,7 +312,7 @@ def test_locked_host_whose_service_another_host_reaches_is_refused(operator):
     with socket.create_server((address, 9093)) as listener:
         arguments = (listener, operator.folder / "served.pem")
         Thread(target=_serve_tls, args=arguments, daemon=True).start()
-        operator.refuses("but kafka2 reaches a service at", options=option, code=LIVE)
+        operator.refuses("but kafka2 reaches a service at", options=option, code=ANY_DEPLOY)
         listener.shutdown(socket.SHUT_RDWR)
     ended(operator.deploy(*option, code=LIVE), 0)
     assert operator.one.take_secret()

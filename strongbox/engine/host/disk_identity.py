@@ -124,17 +124,20 @@ def locate_volume_identity(trusted: Sequence[str]) -> Path:
     return Path(_BOOT_IDENTITY)
 
 
-def provide_disk_identity() -> bytes:
+def provide_disk_identity(is_replaced: bool = False) -> bytes:
     """Return the certificate of the identity on an encrypted disk, or else create one.
 
     A new identity for the volume is only in memory, until `store_identity` is called.
+
+    :param is_replaced: create one in any case.
     """
     if is_root_encrypted():
         path = Path(ROOT_DISK_IDENTITY)
-        if not _read_identity(path):
+        if is_replaced or not _read_identity(path):
             write_with_folders(path, generate_identity(ON_ROOT_DISK))
         return extract_certificate(path.read_bytes())
-    identity = next(iter(_list_identities_on_volumes()), b"") or generate_identity(ON_VOLUME)
+    existing = [] if is_replaced else _list_identities_on_volumes()
+    identity = existing[0] if existing else generate_identity(ON_VOLUME)
     keep_in_memory(identity)
     return extract_certificate(identity)
 
