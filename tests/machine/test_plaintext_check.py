@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 from strongbox_messages import DecryptionError
-from strongbox_messages._session_header import TEXTS, SessionHeader, parse, split
+from strongbox_messages.session_header import TEXTS, SessionHeader, parse, split
 
 from tests.support.clients.produce_requests import CODECS, make_header, make_message
 from tests.support.execution.speed import JAVA

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from pyrage import x25519
 
-from strongbox_messages import Decryptor, Encryptor, _topic_decryptor, _topic_encryptor, signing_key
-from strongbox_messages._session_header import SessionHeader
+from strongbox_messages import Decryptor, Encryptor, signing_key, topic_decryptor, topic_encryptor
 from strongbox_messages.custody import build
 from strongbox_messages.custody.protocol import DataKey, KeyProviderError
+from strongbox_messages.session_header import SessionHeader
 
 # Keep AWS's libraries from finding real credentials or contacting the metadata service.
 os.environ.update(
@@ -78,8 +78,8 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     made = Clock()
-    monkeypatch.setattr(_topic_decryptor, "monotonic", made)
-    monkeypatch.setattr(_topic_encryptor, "monotonic", made)
+    monkeypatch.setattr(topic_decryptor, "monotonic", made)
+    monkeypatch.setattr(topic_encryptor, "monotonic", made)
     return made
 
 
@@ -135,7 +135,7 @@ def beside(monkeypatch: pytest.MonkeyPatch) -> None:
         def __init__(self, target: Callable[..., None], args: tuple[object, ...], **_: object):
             self.start = lambda: target(*args)
 
-    monkeypatch.setattr(_topic_encryptor, "Thread", Beside)
+    monkeypatch.setattr(topic_encryptor, "Thread", Beside)
 
 
 def waiting_on(reader: Decryptor, clock: Clock) -> Decryptor:

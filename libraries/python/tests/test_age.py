@@ -11,9 +11,9 @@ from conftest import Properties
 from pyrage import x25519
 
 from strongbox_messages import Decryptor, Encryptor, KeyUnavailableError, StoppedError
-from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.age import Age, version
 from strongbox_messages.custody.protocol import DamagedError, DeniedError
+from strongbox_messages.session_header import SessionHeader
 
 VECTORS = json.loads((Path(__file__).parents[2] / "vectors" / "messages.json").read_text())
 

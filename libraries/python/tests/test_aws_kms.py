@@ -15,7 +15,6 @@ from moto.server import ThreadedMotoServer
 from servers import serving
 
 from strongbox_messages import Decryptor, Encryptor
-from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.aws_kms import AwsKms
 from strongbox_messages.custody.protocol import (
     DamagedError,
@@ -24,6 +23,7 @@ from strongbox_messages.custody.protocol import (
     KeyProviderError,
     UnavailableError,
 )
+from strongbox_messages.session_header import SessionHeader
 
 ARN = "arn:aws:kms:eu-central-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab"
 

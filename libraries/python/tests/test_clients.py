@@ -23,10 +23,10 @@ from strongbox_messages import (
     EncryptingSerializer,
     Encryptor,
     StoppedError,
-    _topic_decryptor,
+    topic_decryptor,
 )
-from strongbox_messages._serialization import ValueDeserializer
 from strongbox_messages.custody.protocol import UnavailableError
+from strongbox_messages.serialization import ValueDeserializer
 
 
 def _context(topic: str = "orders", headers: Any = None) -> SerializationContext:
@@ -141,7 +141,7 @@ def test_plain_function_may_return_an_awaitable(writer: Encryptor, reader: Decry
 def test_event_loop_keeps_running_while_the_key_service_is_unavailable(
     end: str, service: Service, properties: Properties, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_topic_decryptor, "uniform", lambda *_: 0.01 if end == "recovery" else 1e6)
+    monkeypatch.setattr(topic_decryptor, "uniform", lambda *_: 0.01 if end == "recovery" else 1e6)
     writer, reader = Encryptor(properties), Decryptor(properties)
     callers = set()
     service.says = lambda: callers.add(threading.current_thread())

@@ -25,8 +25,8 @@ from strongbox_messages import (
     Encryptor,
     SettingsError,
     StoppedError,
-    _delivery,
-    _topic_decryptor,
+    delivery,
+    topic_decryptor,
 )
 from strongbox_messages.custody.protocol import UnavailableError, WrongIdentityError
 
@@ -76,8 +76,8 @@ class Awaiting:
 
 @pytest.fixture(autouse=True)
 def _short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_delivery, "RETRY_DELAY", 0)
-    monkeypatch.setattr(_topic_decryptor, "uniform", lambda *_: 0.001)
+    monkeypatch.setattr(delivery, "RETRY_DELAY", 0)
+    monkeypatch.setattr(topic_decryptor, "uniform", lambda *_: 0.001)
 
 
 @pytest.fixture

@@ -28,10 +28,10 @@ from strongbox_messages import (
     Decryptor,
     Encryptor,
     __main__,
-    _topic_decryptor,
     load_properties,
     settings,
     signing_key,
+    topic_decryptor,
 )
 from strongbox_messages.custody.age import Age
 from strongbox_messages.custody.protocol import DamagedError, UnavailableError
@@ -197,7 +197,7 @@ def test_aiokafka_example_commits_only_decrypted_records(
             )
 
         monkeypatch.setattr(Age, "unwrap", unwrap)
-        monkeypatch.setattr(_topic_decryptor, "uniform", lambda *_: 60)  # seconds until the retry
+        monkeypatch.setattr(topic_decryptor, "uniform", lambda *_: 60)  # seconds until the retry
 
     with pytest.raises(asyncio.CancelledError):
         _run("AIOKafkaConsumer(", seen, broker)

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from strongbox_messages import DecryptionError, Decryptor, Encryptor
-from strongbox_messages._session_header import SessionHeader, parse, split
+from strongbox_messages.session_header import SessionHeader, parse, split
 
 
 def test_messages_of_any_size_round_trip(writer: Encryptor, reader: Decryptor) -> None:

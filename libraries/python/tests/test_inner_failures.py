@@ -21,7 +21,7 @@ from strongbox_messages import (
     EncryptingSerializer,
     Encryptor,
 )
-from strongbox_messages._serialization import ValueDeserializer
+from strongbox_messages.serialization import ValueDeserializer
 
 CANARY = "Erika Example"
 CONTEXT = SerializationContext("orders", MessageField.VALUE)

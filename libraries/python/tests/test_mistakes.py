@@ -22,7 +22,7 @@ from strongbox_messages import (
     SettingsError,
     load_properties,
 )
-from strongbox_messages._serialization import ValueDeserializer
+from strongbox_messages.serialization import ValueDeserializer
 
 CANARY = "Erika Example"
 CONTEXT = SerializationContext("orders", MessageField.VALUE)

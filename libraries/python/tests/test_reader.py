@@ -14,7 +14,7 @@ from strongbox_messages import (
     Encryptor,
     SettingsError,
     StoppedError,
-    _topic_decryptor,
+    topic_decryptor,
 )
 from strongbox_messages.custody.protocol import (
     DamagedError,
@@ -121,7 +121,7 @@ def test_data_key_that_cannot_be_unwrapped_is_refused_and_the_refusal_is_cached(
             reader.decrypt(value, "orders")
     assert service.opened == 1
     service.says = lambda: None
-    clock.now += _topic_decryptor.REFUSAL_TTL
+    clock.now += topic_decryptor.REFUSAL_TTL
     assert reader.decrypt(value, "orders") == b"hello"
 
 
@@ -141,8 +141,8 @@ def test_replay_of_30_days_of_50_producers_needs_at_most_1500_unwraps(
 def test_key_caches_are_bounded_in_size_and_time(
     service: Service, clock: Clock, properties: Properties, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_topic_decryptor, "MAX_SESSIONS", 3)
-    monkeypatch.setattr(_topic_decryptor, "MAX_REFUSALS", 3)
+    monkeypatch.setattr(topic_decryptor, "MAX_SESSIONS", 3)
+    monkeypatch.setattr(topic_decryptor, "MAX_REFUSALS", 3)
     values = _records(properties, 10)
     reader = Decryptor(properties)
     for value in values:
@@ -153,7 +153,7 @@ def test_key_caches_are_bounded_in_size_and_time(
     assert (len(orders._sessions), len(orders._refusals)) == (3, 3)
     service.says = lambda: DamagedError("not made by it")
     assert reader.decrypt(values[-1], "orders") == b"hello"
-    clock.now += _topic_decryptor.SESSION_TTL
+    clock.now += topic_decryptor.SESSION_TTL
     with pytest.raises(DecryptionError):
         reader.decrypt(values[-1], "orders")
 

@@ -19,7 +19,7 @@ from strongbox_messages import (
     load_properties,
     secret_file,
 )
-from strongbox_messages._session_header import parse, split
+from strongbox_messages.session_header import parse, split
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,6 @@ from openbao import ROOT, OpenBao, needs_openbao, running
 from servers import Transit, certificate, serving
 
 from strongbox_messages import Decryptor, Encryptor, KeyUnavailableError, SettingsError
-from strongbox_messages._session_header import SessionHeader, parse, split
 from strongbox_messages.custody import vault as module
 from strongbox_messages.custody.approle import AppRole
 from strongbox_messages.custody.protocol import (
@@ -29,6 +28,7 @@ from strongbox_messages.custody.protocol import (
     UnavailableError,
 )
 from strongbox_messages.custody.vault import Vault
+from strongbox_messages.session_header import SessionHeader, parse, split
 
 KEY = "transit/orders"
 HOUR = 3600.0

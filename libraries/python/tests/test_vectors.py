@@ -14,11 +14,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from strongbox_messages import DecryptionError, Decryptor, Encryptor, SettingsError, session
-from strongbox_messages._serialization import ValueDeserializer
-from strongbox_messages._session_header import SessionHeader, parse, split
 from strongbox_messages.custody import build
 from strongbox_messages.custody.age import Age
 from strongbox_messages.custody.protocol import DamagedError, DataKey, DeniedError, KeyProvider
+from strongbox_messages.serialization import ValueDeserializer
+from strongbox_messages.session_header import SessionHeader, parse, split
 
 FOLDER = Path(__file__).parents[2] / "vectors"
 VECTORS: dict[str, Any] = json.loads((FOLDER / "messages.json").read_text())

@@ -12,15 +12,15 @@ from strongbox_messages import (
     Encryptor,
     KeyUnavailableError,
     SettingsError,
-    _topic_encryptor,
+    topic_encryptor,
 )
-from strongbox_messages._session_header import parse, split
 from strongbox_messages.custody.protocol import (
     DeniedError,
     DisabledError,
     KeyProviderError,
     UnavailableError,
 )
+from strongbox_messages.session_header import parse, split
 
 HOUR = 3600.0
 
@@ -103,7 +103,7 @@ def test_writer_switches_to_a_rotated_key_within_minutes(
     writer = Encryptor(properties)
     salt = _salt(writer)
     service.version = "2"
-    _writes_for(writer, clock, _topic_encryptor.REQUEST_INTERVAL + 60)
+    _writes_for(writer, clock, topic_encryptor.REQUEST_INTERVAL + 60)
     head = parse(split(writer.encrypt(b"", "orders"))).header
     assert head.key_version == "2" and head.salt != salt
     _writes_for(writer, clock, HOUR)
@@ -148,7 +148,7 @@ def test_session_never_exceeds_its_record_limit(
     properties: Properties,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_topic_encryptor, "MAX_RECORDS", 100)
+    monkeypatch.setattr(topic_encryptor, "MAX_RECORDS", 100)
     writer = Encryptor(properties)
     salts = [_salt(writer) for _ in range(1000)]
     assert max(salts.count(salt) for salt in salts) <= 100
@@ -168,10 +168,10 @@ def test_session_is_renewed_after_half_of_its_record_limit(
     properties: Properties,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_topic_encryptor, "MAX_RECORDS", 100)
+    monkeypatch.setattr(topic_encryptor, "MAX_RECORDS", 100)
     writer = Encryptor(properties)
     first = [_salt(writer) for _ in range(60)]
-    clock.now += _topic_encryptor.REQUEST_INTERVAL
+    clock.now += topic_encryptor.REQUEST_INTERVAL
     assert len(set(first)) == 1
     _salt(writer)
     assert _salt(writer) not in first
@@ -200,7 +200,7 @@ def test_slow_key_service_does_not_block_encryption_with_the_current_data_key(
         assert answer.wait(HANGS_S)
 
     service.says, service.version = says, "2"
-    clock.now += _topic_encryptor.REQUEST_INTERVAL
+    clock.now += topic_encryptor.REQUEST_INTERVAL
     salt = _salt(writer)
     assert asked.wait(HANGS_S) and _salt(writer) == salt
     (beside,) = [thread for thread in threading.enumerate() if "_request_data_key" in thread.name]
@@ -273,7 +273,7 @@ def test_session_repr_contains_no_data_key(service: Service, properties: Propert
 def test_concurrent_threads_never_exceed_a_sessions_record_limit(
     service: Service, properties: Properties, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_topic_encryptor, "MAX_RECORDS", 50)
+    monkeypatch.setattr(topic_encryptor, "MAX_RECORDS", 50)
     writer, salts, together = Encryptor(properties), [], threading.Barrier(8)
 
     def produce() -> None:

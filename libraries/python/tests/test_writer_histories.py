@@ -9,15 +9,15 @@ from conftest import Clock, Service
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongbox_messages import KeyUnavailableError
-from strongbox_messages._session_header import split
-from strongbox_messages._topic_encryptor import TopicEncryptor
 from strongbox_messages.custody.protocol import (
     DeniedError,
     DisabledError,
     KeyProviderError,
     UnavailableError,
 )
+from strongbox_messages.session_header import split
 from strongbox_messages.settings import Key
+from strongbox_messages.topic_encryptor import TopicEncryptor
 
 MINUTE, HOUR = 60.0, 3600.0
 ANSWERS: list[type[KeyProviderError] | None] = [

@@ -22,7 +22,7 @@ from strongbox_messages import (
     load_properties,
     signing_key,
 )
-from strongbox_messages._session_header import SIGNATURE, split
+from strongbox_messages.session_header import SIGNATURE, split
 
 from lab.load import read_properties
 

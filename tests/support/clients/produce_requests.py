@@ -7,7 +7,7 @@ import struct
 import zlib
 from collections.abc import Sequence
 
-from strongbox_messages._session_header import COMMITMENT, NONCE, SIGNATURE, TAG, SessionHeader
+from strongbox_messages.session_header import COMMITMENT, NONCE, SIGNATURE, TAG, SessionHeader
 
 from strongbox.protocol import kafka_api
 

@@ -11,11 +11,6 @@ For confluent-kafka, see `EncryptingSerializer`, `DecryptingConsumer` and `Async
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from strongbox_messages._serialization import (
-    AsyncEncryptingSerializer,
-    DecryptingDeserializer,
-    EncryptingSerializer,
-)
 from strongbox_messages.errors import (
     DecryptionError,
     KeyUnavailableError,
@@ -24,19 +19,24 @@ from strongbox_messages.errors import (
     StrongboxError,
 )
 from strongbox_messages.reader import Decryptor
+from strongbox_messages.serialization import (
+    AsyncEncryptingSerializer,
+    DecryptingDeserializer,
+    EncryptingSerializer,
+)
 from strongbox_messages.settings import load_properties
 from strongbox_messages.writer import Encryptor
 
 if TYPE_CHECKING:
-    from strongbox_messages._async_consumer import (
+    from strongbox_messages.async_consumer import (
         AsyncDecryptingConsumer as AsyncDecryptingConsumer,
     )
-    from strongbox_messages._consumer import DecryptingConsumer as DecryptingConsumer
+    from strongbox_messages.consumer import DecryptingConsumer as DecryptingConsumer
 else:
 
     def __getattr__(name):
         """Import a consumer when it is first used, as confluent-kafka is optional."""
-        modules = {"DecryptingConsumer": "_consumer", "AsyncDecryptingConsumer": "_async_consumer"}
+        modules = {"DecryptingConsumer": "consumer", "AsyncDecryptingConsumer": "async_consumer"}
         if name not in modules:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         return getattr(import_module(f"{__name__}.{modules[name]}"), name)

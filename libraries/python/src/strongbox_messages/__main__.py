@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from strongbox_messages import settings, signing_key
-from strongbox_messages._session_header import TEXTS
 from strongbox_messages.errors import SettingsError
+from strongbox_messages.session_header import TEXTS
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -6,7 +6,7 @@ from threading import Event
 from typing import overload
 
 from strongbox_messages import forks
-from strongbox_messages._arguments import (
+from strongbox_messages.arguments import (
     INVALID_TOPIC,
     Buffer,
     NotCallable,
@@ -16,10 +16,10 @@ from strongbox_messages._arguments import (
     quotable_topic,
     to_settings,
 )
-from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.custody import build
 from strongbox_messages.errors import SettingsError
+from strongbox_messages.topic_decryptor import TopicDecryptor
 
 
 class Decryptor(NotCallable):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
-from strongbox_messages import _session_header
+from strongbox_messages import session_header
 from strongbox_messages.errors import DecryptionError
 
 Unwrap = Callable[[bytes], Sequence[bytes]]
@@ -67,25 +67,25 @@ class Scan:
     def _keys(self, value: bytes) -> Collection[Needed]:
         """A record of Kafka Streams can hold several session headers, or one further on."""
         messages = self._unwrap(value) if self._unwrap else [value]
-        is_encrypted = all(message.startswith(_session_header.MAGIC) for message in messages)
+        is_encrypted = all(message.startswith(session_header.MAGIC) for message in messages)
         found = set() if is_encrypted else {_CLEAR}
-        at = value.find(_session_header.MAGIC)
+        at = value.find(session_header.MAGIC)
         while at >= 0:
             try:
-                data = _session_header.split(value[at:])
+                data = session_header.split(value[at:])
                 found.add(self._key(data))
                 at += len(data)
             except DecryptionError as refused:
                 if at == 0:
                     found.add(Needed("", refused.reason, ""))
                 at += 1  # a later match may be a coincidence
-            at = value.find(_session_header.MAGIC, at)
+            at = value.find(session_header.MAGIC, at)
         return found or [_CLEAR if messages else _NULL]
 
     def _key(self, data: bytes) -> Needed:
         known = self._known.get(data)
         if known is None:
-            found = _session_header.parse(data).header
+            found = session_header.parse(data).header
             known = Needed(found.scheme, found.key_id, found.key_version)
             if len(self._known) >= _MAX_CACHED_HEADERS:
                 self._known.clear()

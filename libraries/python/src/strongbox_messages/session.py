@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox_messages._session_header import ParsedHeader, SessionHeader
+from strongbox_messages.session_header import ParsedHeader, SessionHeader
 
 DATA_KEY = 32  # bytes
 _LABEL = b"strongbox message 1"

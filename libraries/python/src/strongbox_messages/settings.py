@@ -19,9 +19,9 @@ from urllib.parse import urlsplit
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
-from strongbox_messages._session_header import TEXTS
 from strongbox_messages.by_topic import ALL, ByTopic
 from strongbox_messages.errors import SettingsError
+from strongbox_messages.session_header import TEXTS
 from strongbox_messages.text import decode
 
 _ARN = re.compile(r"arn:aws[a-z-]*:kms:[a-z0-9-]+:[0-9]{12}:key/[A-Za-z0-9-]+")

@@ -10,8 +10,8 @@ from typing import Any, overload
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from strongbox_messages import _inner_serde, forks, secret_file
-from strongbox_messages._arguments import (
+from strongbox_messages import forks, inner_serde, secret_file
+from strongbox_messages.arguments import (
     INVALID_TOPIC,
     Buffer,
     NotCallable,
@@ -23,10 +23,10 @@ from strongbox_messages._arguments import (
     to_bytes,
     to_settings,
 )
-from strongbox_messages._topic_encryptor import TopicEncryptor
 from strongbox_messages.custody import build
 from strongbox_messages.errors import SettingsError
 from strongbox_messages.settings import Key, Settings
+from strongbox_messages.topic_encryptor import TopicEncryptor
 
 
 class Encryptor(NotCallable):
@@ -102,7 +102,7 @@ class Encryptor(NotCallable):
         def serialize(value: Any) -> bytes | None:
             try:
                 if value is not None:
-                    value = _inner_serde.serialize(inner, topic, value)
+                    value = inner_serde.serialize(inner, topic, value)
                 if inspect.iscoroutine(value):
                     raise TypeError(
                         "inner must be synchronous for for_topic(): await it yourself, and then "

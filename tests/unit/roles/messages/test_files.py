@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from strongbox_messages import DecryptionError, load_properties
 from strongbox_messages import SettingsError as LibraryError
-from strongbox_messages._serialization import ValueDeserializer
+from strongbox_messages.serialization import ValueDeserializer
 
 from strongbox.inventory.cluster import RawInventoryHost
 from tests.support.roles.messages.bundles import INVENTORY, ORDERS

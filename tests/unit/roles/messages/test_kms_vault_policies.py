@@ -11,10 +11,10 @@ from string import ascii_letters, digits
 
 import pytest
 from hypothesis import given
-from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.by_topic import ByTopic
 from strongbox_messages.custody.protocol import DeniedError
 from strongbox_messages.custody.vault import Vault
+from strongbox_messages.session_header import SessionHeader
 
 from strongbox.roles.messages import kms_vault_policies
 from tests.support.execution.speed import HANGS_S

@@ -11,11 +11,11 @@ import pyrage
 from pyrage import x25519
 
 from strongbox_messages import secret_file
-from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody import age_file
 from strongbox_messages.custody.protocol import DamagedError, DataKey, WrongIdentityError
 from strongbox_messages.errors import SettingsError
 from strongbox_messages.session import DATA_KEY
+from strongbox_messages.session_header import SessionHeader
 
 
 class Age:

@@ -19,7 +19,6 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import get_session
 
 from strongbox_messages import forks
-from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.protocol import (
     DamagedError,
     DataKey,
@@ -29,6 +28,7 @@ from strongbox_messages.custody.protocol import (
     UnavailableError,
 )
 from strongbox_messages.session import DATA_KEY
+from strongbox_messages.session_header import SessionHeader
 
 if TYPE_CHECKING:
     from mypy_boto3_kms import KMSClient

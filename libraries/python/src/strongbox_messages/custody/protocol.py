@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass, field
 from typing import ClassVar, Protocol
 
-from strongbox_messages._session_header import SessionHeader
+from strongbox_messages.session_header import SessionHeader
 
 _PROPAGATION_TIME = 300.0  # seconds for a new key or permission to propagate
 # Consumers that do not poll for 5 minutes leave their groups.

@@ -23,7 +23,6 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import quote
 
 from strongbox_messages import secret_file
-from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.approle import AppRole
 from strongbox_messages.custody.protocol import (
     DamagedError,
@@ -35,6 +34,7 @@ from strongbox_messages.custody.protocol import (
 )
 from strongbox_messages.errors import SettingsError
 from strongbox_messages.session import DATA_KEY
+from strongbox_messages.session_header import SessionHeader
 from strongbox_messages.text import decode
 
 _TOKEN = re.compile(r"[!-~]+")

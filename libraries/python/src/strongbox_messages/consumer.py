@@ -11,10 +11,10 @@ from confluent_kafka import DeserializingConsumer
 from confluent_kafka.error import ConsumeError, KeyDeserializationError, ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from strongbox_messages._consumer_config import build_client_config, stores_offsets_itself
-from strongbox_messages._delivery import DECODING_ERRORS, Decoded, Delivery
-from strongbox_messages._serialization import Inner, ValueDeserializer, check_synchronous
+from strongbox_messages.consumer_config import build_client_config, stores_offsets_itself
+from strongbox_messages.delivery import DECODING_ERRORS, Decoded, Delivery
 from strongbox_messages.reader import Decryptor
+from strongbox_messages.serialization import Inner, ValueDeserializer, check_synchronous
 
 
 class DecryptingConsumer:

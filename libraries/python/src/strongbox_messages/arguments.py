@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from strongbox_messages._session_header import TEXTS
+from strongbox_messages.session_header import TEXTS
 from strongbox_messages.settings import Settings, load_properties, parse
 
 Buffer = bytes | bytearray | memoryview

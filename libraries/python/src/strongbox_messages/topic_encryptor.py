@@ -27,8 +27,7 @@ from time import monotonic
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongbox_messages import session as sessions
-from strongbox_messages._arguments import Buffer, to_bytes
-from strongbox_messages._session_header import NONCE, SALT, SessionHeader
+from strongbox_messages.arguments import Buffer, to_bytes
 from strongbox_messages.custody.protocol import (
     DataKey,
     KeyProvider,
@@ -36,6 +35,7 @@ from strongbox_messages.custody.protocol import (
     UnavailableError,
 )
 from strongbox_messages.errors import KeyUnavailableError, _name_topic
+from strongbox_messages.session_header import NONCE, SALT, SessionHeader
 from strongbox_messages.settings import Key
 
 MAX_RECORDS = 2**30  # per session, so random nonces do not collide

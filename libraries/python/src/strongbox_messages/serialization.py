@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
 
-from strongbox_messages import _inner_serde
-from strongbox_messages._arguments import check_inner, check_instance
-from strongbox_messages._consumer_config import check_deserializer_config
-from strongbox_messages._topic_decryptor import TopicDecryptor
+from strongbox_messages import inner_serde
+from strongbox_messages.arguments import check_inner, check_instance
+from strongbox_messages.consumer_config import check_deserializer_config
 from strongbox_messages.errors import SettingsError, StoppedError
 from strongbox_messages.reader import Decryptor
+from strongbox_messages.topic_decryptor import TopicDecryptor
 from strongbox_messages.writer import Encryptor
 
 _MAX_NAMED_HEADERS, _MAX_HEADER_NAME = 10, 64  # in an error; the names come from a broker
@@ -67,7 +67,7 @@ class _Serializer(_Wrapper):
         check_instance(encryptor, "encrypt_async", "encryptor must be an Encryptor", example)
         super().__init__(inner)
         self._encryptor = encryptor
-        self._is_inner_async = _inner_serde.is_async(inner)
+        self._is_inner_async = inner_serde.is_async(inner)
 
     async def _encrypt_awaited(self, pending: Awaitable[bytes], topic: str) -> bytes:
         return await self._encryptor.encrypt_async(await pending, topic)
@@ -90,7 +90,7 @@ class EncryptingSerializer(_Serializer):
         try:
             topic = self._topic_of(context)
             if value is not None and self._inner is not None:
-                value = _inner_serde.serialize(self._inner, topic, value, context)
+                value = inner_serde.serialize(self._inner, topic, value, context)
                 if inspect.iscoroutine(value):
                     return self._encrypt_awaited(value, topic)
             elif self._is_inner_async:  # the caller awaits a tombstone too
@@ -117,7 +117,7 @@ class AsyncEncryptingSerializer(_Serializer):
         try:
             topic = self._topic_of(context)
             if value is not None and self._inner is not None:
-                value = _inner_serde.serialize(self._inner, topic, value, context)
+                value = inner_serde.serialize(self._inner, topic, value, context)
                 if inspect.iscoroutine(value):
                     return await self._encrypt_awaited(value, topic)
             return await self._encryptor.encrypt_async(value, topic)
@@ -171,7 +171,7 @@ class ValueDeserializer(_Wrapper):
         context.headers = [(name, value) for name, value in headers if name in topic.headers]
         advise = partial(_describe_removed_headers, headers, topic)
         try:
-            return _inner_serde.deserialize(
+            return inner_serde.deserialize(
                 self._inner, context.topic, message, context, advise, is_awaited
             )
         finally:
@@ -210,7 +210,7 @@ class DecryptingDeserializer(ValueDeserializer):
 
 
 def check_synchronous(inner: Inner | None) -> None:
-    if _inner_serde.is_async(inner):
+    if inner_serde.is_async(inner):
         raise TypeError("inner is asynchronous: use AsyncDecryptingConsumer")
 
 

@@ -12,11 +12,11 @@ from confluent_kafka.aio import AsyncDeserializingConsumer
 from confluent_kafka.error import KeyDeserializationError, ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from strongbox_messages._consumer import to_polled_record
-from strongbox_messages._consumer_config import build_client_config, stores_offsets_itself
-from strongbox_messages._delivery import DECODING_ERRORS, Decoded, Delivery
-from strongbox_messages._serialization import Inner, ValueDeserializer
+from strongbox_messages.consumer import to_polled_record
+from strongbox_messages.consumer_config import build_client_config, stores_offsets_itself
+from strongbox_messages.delivery import DECODING_ERRORS, Decoded, Delivery
 from strongbox_messages.reader import Decryptor
+from strongbox_messages.serialization import Inner, ValueDeserializer
 
 _ENDLESS_POLL_STEP = 1.0  # seconds; `close` has to wait for the poll of a cancelled task
 

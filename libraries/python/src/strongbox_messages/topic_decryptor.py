@@ -13,10 +13,9 @@ from time import monotonic
 
 from cryptography.exceptions import InvalidTag
 
-from strongbox_messages import _session_header
 from strongbox_messages import session as sessions
-from strongbox_messages._arguments import Buffer, to_bytes
-from strongbox_messages._session_header import MAGIC, NONCE, TAG, ParsedHeader
+from strongbox_messages import session_header
+from strongbox_messages.arguments import Buffer, to_bytes
 from strongbox_messages.custody.protocol import (
     DeniedError,
     KeyProvider,
@@ -24,6 +23,7 @@ from strongbox_messages.custody.protocol import (
     WrongIdentityError,
 )
 from strongbox_messages.errors import DecryptionError, StoppedError, _describe_position, _name_topic
+from strongbox_messages.session_header import MAGIC, NONCE, TAG, ParsedHeader
 from strongbox_messages.settings import Declaration, Key
 
 MAX_SESSIONS, MAX_REFUSALS = 4096, 1024  # sizes of the caches
@@ -105,7 +105,7 @@ class TopicDecryptor:
                 "the record fails AES-GCM authentication: it was modified after encryption",
             )
             if len(value) < ciphertext_at + TAG:
-                error = _session_header.truncated_error()
+                error = session_header.truncated_error()
             raise error.of(self._topic, partition, offset) from None
 
     async def decrypt_async(
@@ -146,14 +146,14 @@ class TopicDecryptor:
         :raises StoppedError: when no age identity opens it.
         """
         try:
-            header = _session_header.split(value)
+            header = session_header.split(value)
             with self._lock:  # one thread calls the service; the others use its result
                 return self._open_session(header)
         except DecryptionError as error:
             why = _name_topic(error.why, self.origin)
             raise DecryptionError(error.reason, why, *position) from None
         except KeyProviderError as error:
-            session_id = _session_header.parse(header).header.salt.hex()
+            session_id = session_header.parse(header).header.salt.hex()
             advice = _SKIP_ADVICE if isinstance(error, DeniedError) else " (session {})"
             problem = _name_topic(f"{error}{advice.format(session_id)}", self.origin)
             where = _describe_position(*position)
@@ -182,7 +182,7 @@ class TopicDecryptor:
         reason, why, expiry = self._refusals.get(header, ("", "", now))
         if now < expiry:
             raise DecryptionError(reason, why)
-        parsed = _session_header.parse(header)  # not cached: a damaged header may be long
+        parsed = session_header.parse(header)  # not cached: a damaged header may be long
         try:
             self._check_header(parsed)
             decrypt = self._unwrap_session(parsed)
