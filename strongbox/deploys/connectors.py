@@ -1,8 +1,8 @@
 """Apply the declared Kafka Connect connectors.
 
-Run it after deploys/site.py, which installs plugins and issues certificates, and deploys/access.py,
-which creates the connectors' ACLs. Prints additions (+) and removals (-). Undeclared connectors are
-deleted, which needs approval. See `strongbox help connect`.
+Run it after `strongbox run site`, which installs plugins and issues certificates, and
+`strongbox run access`, which creates the connectors' ACLs. Prints additions (+) and removals (-).
+Undeclared connectors are deleted, which needs approval. See `strongbox help connect`.
 
 Example:
     strongbox run connectors

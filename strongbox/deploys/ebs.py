@@ -1,7 +1,7 @@
 """Create and attach EBS volumes that your own KMS key encrypts.
 
-Run it before deploys/site.py, and again after declaring a volume. It creates missing volumes and
-refuses those that are not encrypted with the key. It never detaches or deletes anything. See
+Run it before `strongbox run site`, and again after declaring a volume. It creates missing volumes
+and refuses those that are not encrypted with the key. It never detaches or deletes anything. See
 `strongbox help aws`.
 
 Example:

@@ -1,7 +1,7 @@
 """Migrate from ZooKeeper to KRaft, one phase per run.
 
-Does what deploys/site.py does, with the cluster in its next phase, and waits until that phase is
-complete. --migrate-rollback rolls back one phase. See `strongbox help kraft-migration`.
+Does what `strongbox run site` does, with the cluster in its next phase, and waits until that phase
+is complete. --migrate-rollback rolls back one phase. See `strongbox help kraft-migration`.
 
 Examples:
     strongbox run migrate-to-kraft

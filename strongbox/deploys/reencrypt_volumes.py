@@ -1,7 +1,7 @@
 """Re-encrypt one LUKS volume online with a new volume key.
 
 All data on the volume is rewritten, which takes a long time. After a power failure, run
-deploys/unlock.py and then this deploy again. See `strongbox help volume-keys`.
+`strongbox run unlock` and then this deploy again. See `strongbox help volume-keys`.
 
 Example:
     strongbox run reencrypt-volumes --volumes-reencrypt-confirm kafka1/main

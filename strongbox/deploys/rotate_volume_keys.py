@@ -3,7 +3,7 @@
 --volumes-rotate selects `machine` (the default), `recovery`, `all`, or `due` for keys near the end
 of their cryptoperiod (evidence_cryptoperiod_days) or of unknown age. Handles one host at a time and
 restarts nothing. The volume key, which encrypts the data, stays the same:
-deploys/reencrypt_volumes.py replaces that. See `strongbox help volume-keys`.
+`strongbox run reencrypt-volumes` replaces that. See `strongbox help volume-keys`.
 
 Example:
     strongbox run rotate-volume-keys --volumes-rotate all

@@ -5,7 +5,7 @@ has missed, waits until the services serve, and ends with the next step if the h
 Formats nothing. Keys are passed on the standard input of the command that opens the volume, and are
 not stored on the host. For a locked host without a TPM, it asks for the fingerprint on that host's
 console. --skip-hosts skips a host that is unreachable. A new host that has taken over volumes first
-gets its packages and kernel settings; starting services is then left to deploys/site.py. See
+gets its packages and kernel settings; starting services is then left to `strongbox run site`. See
 `strongbox help volumes` and, for disks that were restored from snapshots, `strongbox help backup`.
 
 Examples:

@@ -317,10 +317,10 @@ def _set_response_to_failed_hosts(
     # Without -y, pyinfra asks whether to continue without a failed host. A single command can, but
     # a deploy would stop at its next barrier. A verification continues, and reports the host.
     if _is_verification(deploys):
-        state.should_raise_failed_hosts = lambda _: False
+        pyinfra_patches.patch(state, "should_raise_failed_hosts", lambda _: False)
         state.config.CONNECT_TIMEOUT = min(state.config.CONNECT_TIMEOUT, _REPORTING_CONNECT_S)
     elif deploys_on_command_line.is_deploy_invocation(params["operations"]):
-        state.should_raise_failed_hosts = None
+        pyinfra_patches.patch(state, "should_raise_failed_hosts", None)
 
 
 def _is_essential_run(inventory: Any, deploys: Sequence[DeployNeeds]) -> bool:

@@ -49,13 +49,12 @@ OWN_FOLDER = ObservedFolder(PathKind.DIRECTORY, "kafka")
 HARDEN = "harden_service('kafka', ['/var/lib/kafka'])"
 # A recorded host has one reply, but a plan asks for several lists of paths.
 NO_FILES = """\
-from strongbox.engine import file_operations, file_plan, path_queries
+from strongbox.engine import file_plan, path_queries
 from strongbox.roles.volumes import locked_notice as _notice
 from strongbox.roles.volumes.boot import operations as _boot
 _absent = file_plan.PathState(file_plan.PathKind.ABSENT)
 path_queries.get_path_states = lambda paths, now=False: dict.fromkeys(paths, _absent)
 _boot.get_path_states = _notice.get_path_states = path_queries.get_path_states
-file_operations.get_path_states = path_queries.get_path_states
 """
 KEYSTORES = "tls_keystores('kafka')"
 LAYOUT = {"main": {"device": "/dev/disk/by-id/a", "min_gib": 1, "max_gib": 500}}

@@ -75,7 +75,7 @@ _KEPT = ("config.py", "cluster.py", "group_data/all.py", "ca", "ca-trust", "mess
 
 
 def write_folder(number: int, tree: Path, folder: Path) -> None:
-    support = (HERE.parents[1] / "unit/tls_support.py").read_text()
+    support = (HERE.parents[1] / "support/pki/tls.py").read_text()
     command = _COMMAND.format(fast_age=support[support.index("class FastAge") :].split("\n\n\n")[0])
     path = f"{tree}:{tree}/libraries/python/src"
     variables = os.environ | {"PYTHONPATH": path, "STRONGBOX_CA_PASSPHRASE": PASSPHRASE}
