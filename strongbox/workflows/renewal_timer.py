@@ -30,6 +30,7 @@ Persistent=true
 [Install]
 WantedBy=timers.target
 """
+_PULL = "timeout 300 git pull --ff-only"
 # The journal shows a line of priority 0 on every terminal.
 _ALERT = (
     '[ "$$SERVICE_RESULT" = success ] || { echo "<0>%n has failed: see journalctl -u %n"; '
@@ -93,15 +94,18 @@ class RenewalTimer:
             "Type=oneshot",
             "TimeoutStartSec=12h",
             f"User={job.user}",
-            # With "/." a name may end in a space or a backslash.
-            f"WorkingDirectory={_escape_specifiers(str(job.folder))}/.",
+            # With "/." a name may end in a space or a backslash. With "-" the alert still runs
+            # after the folder has moved.
+            f"WorkingDirectory=-{_escape_specifiers(str(job.folder))}/.",
             *(f"Environment={_quote('='.join(item))}" for item in job.variables.items()),
         ]
         if is_sealed:
             lines.append(f"LoadCredentialEncrypted={CREDENTIAL}:{self._credential}")
         if job.pulls:  # if that fails, the renewal still runs
-            lines.append("ExecStartPre=-timeout 300 git pull --ff-only")
+            lines.append(f"ExecStartPre=-{_PULL}")
         lines += [f"ExecStart=:{_join([*strongbox, *words])}" for words in commands]
+        if job.pulls:  # and this reports the failure
+            lines.append(f"ExecStart={_PULL}")
         lines.append(f"ExecStopPost=-/bin/sh -c '{_ALERT}'")
         return {
             f"{self.name}.service": "\n".join([*lines, ""]),
@@ -115,8 +119,7 @@ class RenewalTimer:
         """
         units = self.render_units(job, is_sealed=passphrase is not None)
         if passphrase:
-            seal = ["systemd-creds", "encrypt", f"--name={CREDENTIAL}", "-", self._credential]
-            _run_as_root(seal, stdin=passphrase.reveal())
+            self._seal(passphrase)
         else:
             _run_as_root(["rm", "-f", self._credential])
         with tempfile.TemporaryDirectory() as folder:
@@ -126,6 +129,17 @@ class RenewalTimer:
             _run_as_root(["install", "-D", "-m", "644", "-t", str(_UNITS), *paths])
         _run_as_root(["systemctl", "daemon-reload"])
         _run_as_root(["systemctl", "enable", "--now", f"{self.name}.timer"])
+
+    def _seal(self, passphrase: Secret) -> None:
+        """Have root read the passphrase from a pipe of this process, as sudo may record stdin."""
+        read_end, write_end = os.pipe()
+        with os.fdopen(read_end, "rb"):
+            with os.fdopen(write_end, "wb") as pipe:
+                pipe.write(passphrase.reveal().encode())
+            source = f"/proc/{os.getpid()}/fd/{read_end}"
+            _run_as_root(
+                ["systemd-creds", "encrypt", f"--name={CREDENTIAL}", source, self._credential]
+            )
 
     def run_now(self) -> str:
         """Run the service as the timer does. Return its last output if it fails, otherwise ""."""
@@ -171,11 +185,11 @@ def _join(words: Sequence[str]) -> str:
     return " ".join(map(_quote, words))
 
 
-def _run_as_root(command: Sequence[str], stdin: str = "") -> str:
+def _run_as_root(command: Sequence[str]) -> str:
     """Return a command's output. sudo asks for its password on the terminal."""
     words = [*command] if os.geteuid() == 0 else ["sudo", *command]
     try:
-        result = subprocess.run(words, input=stdin.encode(), capture_output=True, check=False)
+        result = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, check=False)
     except FileNotFoundError:
         raise OperatorError(f"{words[0]} is not installed: install it, and run again") from None
     if result.returncode:

@@ -98,6 +98,13 @@ def test_timer_renews_from_a_clone_that_never_pulls(cluster):
         ended(machine.run("cat /root/mail"), 0, f"{UNIT}.service has failed", "passphrase")
         assert "timer's last run has failed" in machine.strongbox("status").stdout
 
+        # The alert does not depend on the folder.
+        unit = f"/etc/systemd/system/{UNIT}.service"
+        move = f"sed -i '/^WorkingDirectory=/s/$/moved/' {unit}; systemctl daemon-reload"
+        ended(machine.run(f"rm /root/mail; {move}"), 0)
+        assert machine.let_timer_elapse() == "exit-code"
+        ended(machine.run("cat /root/mail"), 0, f"{UNIT}.service has failed")
+
         ended(machine.strongbox("schedule --remove"), 0)
         assert machine.run("find /etc -name 'strongbox*' ! -type d").stdout == ""
 

@@ -15,6 +15,7 @@ import pytest
 from strongbox.cli import schedule
 from strongbox.cli.command_group import CliError
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.secret_source import Secret
 from strongbox.pki.settings import TlsSettings
 from strongbox.workflows import renewal_timer
 from strongbox.workflows.renewal_timer import RenewalJob, RenewalTimer
@@ -40,7 +41,23 @@ def test_units_pass_systemd_analyze(tmp_path):
 
 def test_timer_pulls_only_on_request_and_renews_also_if_that_fails():
     assert "git" not in _render()[_SERVICE].replace(sys.executable, "")
-    assert "ExecStartPre=-timeout 300 git pull --ff-only\n" in _render(pulls=True)[_SERVICE]
+    service = _render(pulls=True)[_SERVICE]
+    assert "ExecStartPre=-timeout 300 git pull --ff-only\n" in service
+    assert "ExecStart=timeout 300 git pull --ff-only\nExecStopPost" in service
+
+
+def test_sudo_can_record_nothing_of_the_passphrase(tmp_path, monkeypatch):
+    sudo = tmp_path / "sudo"
+    sudo.write_text(
+        f'#!/bin/sh\ncd {tmp_path}; {{ echo "$@"; cat; }} >>recorded\n'
+        '[ "$1" != systemd-creds ] || cat "$4" >sealed\n'
+    )
+    sudo.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    RenewalTimer("payments").install(_JOB, Secret("kettle and teapot"))
+    assert (tmp_path / "sealed").read_text() == "kettle and teapot"
+    assert "kettle" not in (tmp_path / "recorded").read_text()
 
 
 def test_folder_cannot_add_lines_to_the_unit():
