@@ -89,13 +89,14 @@ BEFORE_SQL_PASSWORD = "(?=[acgikps])(?:{})".format("|".join((
     rf"|set\srole|administer\skey|keystore\s{_SQL_NAME})\s[^;']{{0,200}}?"
     rf"{_IDENTIFIED}by{_GAP}(?!\s|random\s|{_SQL_LITERAL})",
     # PostgreSQL, Informix, Cassandra, Redshift, H2, and the options of a foreign server.
-    rf"(?:password|(?-i:SECRET|SECRET_ACCESS_KEY|SESSION_TOKEN|CREDENTIALS|SALT)){_GAP}"
+    rf"(?:password|secret_access_key|session_token|(?-i:SECRET|CREDENTIALS|SALT)){_GAP}"
     rf"(?={_SQL_LITERAL})",
+    rf"password(?<=set password){_GAP}from{_GAP}(?={_SQL_LITERAL})",  # Neo4j
     r"(?-i:PASSWORD)(?='[^\s,;)'])",
     rf"password(?: ?\(\s{{0,9}}| ?= ?\r?\n\s{{0,80}})(?={_SQL_LITERAL})",
     rf"(?:password{_GAP}for{_GAP}{_ACCOUNT}|authentication_string)\s{{0,9}}=\s{{0,80}}",
     # SAP HANA, Db2, and SQL Server's procedures.
-    rf"(?:create|alter){_GAP}(?:restricted\s)?user{_GAP}{_ACCOUNT}{_GAP}password{_GAP}"
+    rf"(?:create|alter){_GAP}(?:restricted\s)?user{_GAP}{_ACCOUNT}{_GAP}(?:with\s)?password{_GAP}"
     r"(?![\s=]|(?:expire|history|reuse|require|null)\b)",
     rf"connect{_GAP}to{_GAP}{_ACCOUNT}{_GAP}user{_GAP}{_ACCOUNT}{_GAP}using{_GAP}",
     rf"sp_(?:password|addlogin|addlinkedsrvlogin){_GAP}(?=[@n'\"])",
@@ -107,11 +108,14 @@ _KEY_LIKE = (
     r"(?:\d[A-Za-z]{1,40}\d|\d[A-Za-z]{9}|[A-Za-z]{20}\d)"
 )
 _SCHEME = r"(?:Basic|Bearer|Token|Api-?Key|Key|Splunk|SSWS|GenieKey|OAuth|Negotiate|NTLM)"
+# After a header's name in a pair, as in ["Authorization", "Bearer a"].
+_PAIRED_WITH = r"""\\?["']\s{0,9},\s{0,9}\\?["']"""
 # After a header's name: in a list, in JSON, or as the "name" beside a "value".
 _IS = r"""\\?["']?(?:\s{0,9},\s{0,9}["']?value["']?)?\s{0,9}[:=]\s{0,9}\[?\\?["']?"""
 #: What precedes a credential in an HTTP header whose name has no `SECRET_WORD`.
 BEFORE_HTTP_CREDENTIAL = (
-    rf"(?:\bx-(?:[\w-]{{0,40}}-)?(?:key|auth|authentication){_IS}|= ?(?-i:{_SCHEME}) )"
+    rf"(?:\bx-(?:[\w-]{{0,40}}-)?(?:key|auth|authentication|token)(?:{_IS}|{_PAIRED_WITH})"
+    rf"|(?:= ?|auth(?:orization{_PAIRED_WITH}|entication(?:{_IS}|{_PAIRED_WITH})))(?-i:{_SCHEME}) )"
     rf"(?={_KEY_LIKE})"
 )
 # A value that is no switch, no connector's template, and not what a placeholder has left.

@@ -33,6 +33,8 @@ _MISPLACED_ADDRESS = re.compile(
     r"(?i)(?:^|\s)from(?:\W*$|[\s:=].*(?:[\d.:*]|localhost))"
     r"|(?:\s(?:\S*?\W)?|from|[@=])(?:\d+(?:\.\d+){3}|\d+\.[\d.]*\*|[\da-f]*::|(?:[\da-f]+:){7})"
     r"|\s(?:form|fro|frm|fom|on|at|hosts?|ip|--\S+)[\s:=]+(?:\*|localhost|\S+\.\w+)$"
+    r"|\sfrom\s+(?:(?:any|all|every)\w*\s+(?:host|address|ip)|\S+\s+(?:or|and)\s)"
+    r"|\s(?:form|fro|frm|fom)\s+(?:[a-z-]+\d+|\d+/\d+)$"
 )
 _MISPLACED_SYNTAX = re.compile(
     r"""^["'`“‘]|["`”’]$|[^\S ]|[\u200b-\u200f\ufeff]|\s(?:#|--|(?i:prefixed|literal)$)"""  # noqa: RUF001

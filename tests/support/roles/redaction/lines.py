@@ -34,6 +34,9 @@ SQL = [
     "CREATE USER a IDENTIFIED WITH sha256_hash BY '«0c26»' SALT '«teapot»'",
     "CREATE USER a SALT '«0c26»' HASH '«9f86d081»'",
     "CREATE USER app PASSWORD «Kettle1» NO FORCE_FIRST_PASSWORD_CHANGE",
+    "ALTER USER app WITH PASSWORD «Kettle1»",
+    "ALTER CURRENT USER SET PASSWORD FROM '«kettle»' TO '«teapot»'",
+    "copy t from 's3://b' access_key_id 'a' secret_access_key '«kettle»'",
     "CONNECT TO shop USER app USING «kettle»",
     "EXEC sp_addlogin 'app', '«kettle»'",
     "COPY t FROM 's3://b' ACCESS_KEY_ID 'a' SECRET_ACCESS_KEY '«kettle»'",
@@ -48,6 +51,7 @@ MASKED = [
     '"column.mask.hash.MD5.with.salt.«kettle-secret»": "shop.users.phone"',
     "COLUMN_MASK_HASH_SHA_256_WITH_SALT_«kettle»=shop.users.phone",
     "headers = Accept:text/plain|X-Auth:«k3tt1e4711kettle»",
+    'config = {"headers":[["Authorization","Token «6a174c20-f6de-a53c»"]]}',
     "header.1.value = Splunk «6a174c20-f6de-a53c»",
     *(
         f"session=open, card=«{number}»"

@@ -110,3 +110,9 @@ def test_recorded_use_is_judged_by_the_networks_that_kafka_matches(address, rele
     use = UsageRecord(0, "etl", "CLIENT", address, "etl", "", "READ", "TOPIC", "a")
     enforced = select_enforced_acls(acls, LINES[release].metadata_level)
     assert bool(find_missing_acls([use], enforced)) is not is_allowed
+
+
+@pytest.mark.parametrize("rest", ["from any host", "from app-a or app-b", "form app1", "form 10/8"])
+def test_address_in_words_does_not_become_part_of_the_name(rest):
+    with pytest.raises(ValueError, match="end each ACL with 'from'"):
+        parse(f"Read group billing {rest}")
