@@ -35,6 +35,7 @@ from strongbox.engine.changes import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
 from strongbox.engine.run_state import get_run_state
 from strongbox.operator_io.change import Change
+from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.progress import (
     is_progress_enabled,
     is_progress_shown,
@@ -107,7 +108,8 @@ def _wrap_error_display(original: Any, output: RunReporter) -> Any:
 
     def show(error: Any, file: Any = None) -> None:
         # These exceptions mean a bug in a deploy: let pyinfra show where it is.
-        if isinstance(error.exception, TypeError | ValueError | LookupError):
+        is_bug = isinstance(error.exception, TypeError | ValueError | LookupError)
+        if is_bug and not isinstance(error.exception, OperatorError):
             original(error, file)
         else:
             output.print_abort_message(error.exception, error.message)

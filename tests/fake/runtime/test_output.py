@@ -487,6 +487,21 @@ def test_refusal_is_the_last_line_and_its_command_can_be_pasted(
         assert noise not in result.stderr
 
 
+def test_refused_setting_in_an_operation_is_not_shown_as_a_bug(inventory, pyinfra, tmp_path):
+    (tmp_path / "own.py").write_text(
+        "from pyinfra.api import operation\n"
+        "from strongbox.engine.settings import SettingsError\n"
+        "@operation()\n"
+        "def refuse():\n"
+        "    raise SettingsError('the file is too large')\n"
+        "    yield\n"
+        "refuse()\n"
+    )
+    result = pyinfra(inventory, str(tmp_path / "own.py"), "-y")
+    assert result.returncode == 1 and "the file is too large" in result.stderr
+    assert "own.py line" not in result.stderr and "pyinfra error" not in result.stderr
+
+
 def test_error_in_a_users_deploy_is_shown_with_its_cause(inventory, pyinfra, tmp_path):
     for name, text, shown in (
         ("bug.py", "1 / 0\n", "ZeroDivisionError"),
