@@ -20,6 +20,7 @@ from lab.consoles import read_fingerprint
 from strongbox.engine.host.identity_files import ON_ROOT_DISK, generate_identity
 from strongbox.engine.host.root_encryption import is_root_encrypted
 from tests.fake.conftest import ended, inventory
+from tests.support.execution.speed import until
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.local.identity import (
@@ -66,8 +67,21 @@ def _run(*command):
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 
+def wait_for_unmounted_device(machine):
+    """The process that held a run's lock keeps the volume mounted until it has ended."""
+    device = Path(machine.read("etc/device").decode())
+
+    def is_unmounted():
+        with suppress(OSError):
+            os.close(os.open(device, os.O_EXCL))
+            return True
+
+    until(is_unmounted, f"{device} to be unmounted")
+    return device
+
+
 def format_volume(machine):
-    _run("mkfs.ext4", "-qF", machine.read("etc/device").decode())
+    _run("mkfs.ext4", "-qF", wait_for_unmounted_device(machine))
 
 
 def open_volume(machine):
@@ -209,14 +223,15 @@ def test_new_volume_gets_the_key_from_memory_or_a_new_one_after_the_console(oper
 @takes_long
 def test_restored_volume_does_not_bring_a_replaced_key_back(operator):
     install(operator)
-    retired, device = operator.pin.read_text(), operator.one.read("etc/device").decode()
-    snapshot = Path(device).read_bytes()
-    for restore in (
-        lambda: format_volume(operator.one),
-        lambda: Path(device).write_bytes(snapshot),
-    ):
+    retired = operator.pin.read_text()
+    snapshot = wait_for_unmounted_device(operator.one).read_bytes()
+
+    def restore_volume(machine):
+        wait_for_unmounted_device(machine).write_bytes(snapshot)
+
+    for replace_volume in (format_volume, restore_volume):
         operator.one.boot()
-        restore()
+        replace_volume(operator.one)
         operator.refuses(LOCKED, code=SITE)
         open_volume(operator.one)
         ended(operator.deploy(*from_console(operator.one), code=SITE), 0, "in place of sha256")

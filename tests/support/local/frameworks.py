@@ -1,7 +1,6 @@
-"""Compiles the Java programs in frameworks/, with the message encryption library."""
+"""Compiles the Java programs in tests/machine/frameworks, with the message encryption library."""
 
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -9,7 +8,7 @@ from lab.state import PROJECT
 from tests.support.execution.speed import HANGS_S
 
 CANARY = "ErikaExample"  # as in Common.java
-PROGRAMS = Path(__file__).parent / "frameworks"
+PROGRAMS = PROJECT / "tests/machine/frameworks"
 LIBRARY = PROJECT / "libraries/java"
 AGE_JARS = PROJECT / "strongbox/roles/connectors/jars"
 
