@@ -179,13 +179,14 @@ def test_keys_command_finds_plaintext_with_only_a_readers_acls(
     (site.folder / CLIENT).write_text(
         f"bootstrap.servers={broker.guarded}\nsecurity.protocol=sasl_plaintext\n"
         "sasl.mechanism=PLAIN\nsasl.username=guest\nsasl.password=guest\n"
+        "enable.idempotence=true\n"  # as in a bundle
     )
     acl = AclBinding(
         ResourceType.TOPIC, "readable", ResourcePatternType.PREFIXED, "User:guest", "*",
         AclOperation.READ, AclPermissionType.ALLOW,
     )  # fmt: skip
     admin.create_acls([acl])[acl].result(HANGS_S)
-    guest = AdminClient({**load_properties(site.folder / CLIENT), "log_level": 0})
+    guest = AdminClient(load_properties(site.folder / CLIENT) | {"enable.idempotence": False})
     until(lambda: "readable" in guest.list_topics(timeout=HANGS_S).topics, "the ACL")
     keys = ("messages", "keys", *INVENTORY, "--client", CLIENT)
     assert site.run(*keys, "readable*").exit_code == 1
@@ -193,6 +194,7 @@ def test_keys_command_finds_plaintext_with_only_a_readers_acls(
     assert output.out.startswith("readable:\n  clear: 1 record, ")
     # Clients of earlier tests may log there too.
     assert "strongbox: topic readable has 1 unencrypted record: " in output.err
+    assert "Failed to acquire idempotence PID" not in output.err
     assert site.run(*keys, "*").exit_code == 1
     assert "may not see all topics of *: name each topic" in capfd.readouterr().err
 

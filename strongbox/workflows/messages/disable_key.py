@@ -24,7 +24,13 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError, ServedKey
 from strongbox.roles.messages.settings import MessagesSettings
-from strongbox.workflows.messages.key_usage import ERRORS, TIMEOUT, format_client_error, main
+from strongbox.workflows.messages.key_usage import (
+    ERRORS,
+    TIMEOUT,
+    create_admin_client,
+    format_client_error,
+    main,
+)
 
 # Records in a later version of the format do not reveal their key, so they may need this one.
 _UNKNOWN = {Needed("", "version", ""), Needed("", "flags", "")}
@@ -87,7 +93,7 @@ def _find_records_needing_key(
     failed = []
     try:
         settings = load_properties(client)
-        admin = AdminClient({"log_level": 0, **settings})
+        admin = create_admin_client(settings)
         if not _can_describe_all_topics(admin):
             raise OperatorError(
                 f"the principal in {client} is not authorized to describe every topic: pass a "

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from uuid import uuid4
 
@@ -30,6 +30,11 @@ ERRORS = (KafkaException, SettingsError)
 _MAX_TOPIC_NAME = 249
 
 
+def create_admin_client(settings: Mapping[str, str]) -> AdminClient:
+    """An admin client is a producer too. With idempotence, it would fail for a mere reader."""
+    return AdminClient({"log_level": 0, **settings, "enable.idempotence": False})
+
+
 def report_key_usage(
     declared: MessagesSettings, names: Sequence[str], client: str, as_json: bool = False
 ) -> Iterator[str]:
@@ -43,7 +48,7 @@ def report_key_usage(
     """
     try:
         settings = load_properties(client)
-        admin = AdminClient({"log_level": 0, **settings, "allow.auto.create.topics": False})
+        admin = create_admin_client({**settings, "allow.auto.create.topics": "false"})
         _require_visible_patterns(admin, names, client)
         topics = _expand_topic_patterns(admin, names)
     except ERRORS as error:

@@ -28,12 +28,18 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, ConfigResource
+from confluent_kafka.admin import ConfigResource
 from strongbox_messages import load_properties
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
-from strongbox.workflows.messages.key_usage import ERRORS, TIMEOUT, format_client_error, main
+from strongbox.workflows.messages.key_usage import (
+    ERRORS,
+    TIMEOUT,
+    create_admin_client,
+    format_client_error,
+    main,
+)
 
 # An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer
 # no other way: they reject -1, and in Kafka 3.9 they never answer a request to delete an offset.
@@ -169,7 +175,7 @@ class ClusterClient:
         return narrowed
 
     def fetch_topic_config(self, topic: str, name: str) -> str:
-        admin = AdminClient({"log_level": 0, **self.settings})
+        admin = create_admin_client(self.settings)
         resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
         (future,) = admin.describe_configs([resource], request_timeout=TIMEOUT).values()
         return str(future.result()[name].value)
