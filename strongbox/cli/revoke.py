@@ -183,6 +183,6 @@ def _block_or_unblock_name(
         click.echo("commit ca/ and ca-trust/, which has the revocation list")
     for line in done.still_held:
         click.echo(rewrite_commands(line))
-    click.echo("next, to give its owner new credentials:")
+    click.echo("if its owner still needs access, give it new credentials:")
     for line in principals.list_credential_reissue_steps(done):
         click.echo(f"  {rewrite_commands(line)}")

@@ -23,6 +23,7 @@ from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.suggested_commands import format_option
 from strongbox.pki.certificate_profiles import CaName
 from strongbox.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
@@ -578,7 +579,8 @@ def run_create_cas_step(rotation: RotationHosts, plan: RotationPlan) -> None:
     if rotation.renew_if_issued_before_by_ca() and not plan.changes[RotationStep.ISSUE]:
         add_next_step(
             f"no key was replaced, as all are less than {rotation.settings.again_after_minutes} "
-            "minutes old: to replace them anyway, add --data rotate_again_after_minutes=0"
+            "minutes old: to replace them anyway, add "
+            f"{format_option('rotate_again_after_minutes', '0')}"
         )
     renews = bool(plan.changes[RotationStep.ISSUE])
     if (rotation.absent or renews) and rotation.renew_if_issued_before_by_ca():
