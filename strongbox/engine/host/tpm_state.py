@@ -79,7 +79,11 @@ def read_storage_key_digest() -> str:
 
     TPMs with the same one unseal each other's keys. Nothing is stored in the TPM.
     """
-    public = _ask_tpm("tpm2_createprimary", "--hierarchy=o", "--key-algorithm=ecc256")
+    try:
+        public = _ask_tpm("tpm2_createprimary", "--hierarchy=o", "--key-algorithm=ecc256")
+    except CallError:
+        require_usable_tpm(uses_pcr_16=False)  # which names the cause, such as an owner password
+        raise
     if not (found := re.search("(?m)^x: ([0-9a-f]+)$", public)):
         raise CallError("tpm2_createprimary printed no public key")
     return hashlib.sha256(found[1].encode()).hexdigest()

@@ -179,8 +179,9 @@ def test_printed_fix_after_the_tpm_is_cleared(cluster):
         report, result = verify(cluster)
         assert result.returncode == 1 and report["host_identities"] == {"not proved": [_HOST]}
         status = cluster.python("-m", "strongbox", "status")
-        (fix,) = {*re.findall(r"`(strongbox run unlock .*?)`", status.stdout + status.stderr)}
-        cluster.strongbox(*shlex.split(fix)[1:], "-y")
+        advice = r"`strongbox (run unlock.*?)` with (--\S+ [\w=:]+)"
+        (fix,) = {*re.findall(advice, status.stdout + status.stderr)}
+        cluster.strongbox(*shlex.split(" ".join(fix)), "-y")
     assert _read_pins(cluster) != pin
     assert changed(cluster.site()) == {}
 
