@@ -58,7 +58,7 @@
             </goals>
             <configuration>
               <executable>java</executable>
-              <classpathScope>compile</classpathScope>
+              <classpathScope>test</classpathScope> <!-- provided and runtime -->
               <arguments>
                 <argument>-cp</argument>
                 <classpath/>
