@@ -519,6 +519,15 @@ def test_cli_drops_root_to_the_service_user_and_tells_others_to_use_sudo(tmp_pat
     assert "sudo kafka-cli topics" in result.stderr
 
 
+def test_cli_names_unlock_if_its_volume_is_missing(tmp_path):
+    cli = Cli(tmp_path, "root", 0)
+    (mount,) = tmp_path.rglob("mount")
+    mount.write_text("#!/bin/sh\nexit 32\n")
+    result = cli.run("topics", "--list")
+    assert (result.returncode, result.stdout) == (69, "")
+    assert "strongbox run unlock" in result.stderr
+
+
 def test_log_dirs_are_subfolders_of_the_data_volumes():
     many = replace(host(), data_volumes=["/srv/a", "/srv/b"])
     assert properties(many)["log.dirs"] == "/srv/a/kafka,/srv/b/kafka"
