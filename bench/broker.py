@@ -30,9 +30,10 @@ writeback has that period. Disk writes are the volume's write requests. One more
 flushes every second.
 
 Durability: strongbox's default, and stock Kafka with log.flush.interval.messages=1, beside
-strongbox acknowledging from memory. Ten and --partitions (1,000) partitions with two replicas, and
-producers with a bundle's settings. A round has the latency at --rate (1,000), and two rates at full
-speed. librdkafka sends 200 messages at a time to each of ten partitions, or 2,000 at a time to
+strongbox acknowledging from memory. All have the replica fetchers that `strongbox new` chooses. Ten
+and --partitions (1,000) partitions with two replicas, and producers with a bundle's settings. For
+librdkafka and for Java, a round has the latency at --rate (1,000), and the rate at full speed.
+librdkafka sends 200 messages at a time to each of ten partitions, or 2,000 at a time to
 random ones of many. Java keeps 2,000 messages to random partitions unacknowledged.
 
 CPU time is that of the brokers that hold the partitions, without their JIT compiler threads and
@@ -68,6 +69,7 @@ from bench.figures import format_ratio, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.clients.client_bundle import JAVA_WRITE_SETTINGS, LIBRDKAFKA_WRITE_SETTINGS
+from strongbox.services.sizing import choose_replica_fetchers
 from tests.support.local.local_cluster import LocalCluster
 from tests.support.local.software import jars
 
@@ -80,7 +82,7 @@ _ROUND_S, _TIMEOUT_S = 30, 120
 # A turn's lead-in is not counted: the flush begins up to a second after the first message.
 _LEAD_IN_S, _TURN_S = 1, 15
 _DURABILITY_TURN_S = 4
-_LIBRDKAFKA_RATE, _JAVA_RATE = "librdkafka, messages/s", "Java, messages/s"
+_DURABILITY_RATE = "Messages/s"
 # The JIT compiler optimises a method only after thousands of calls.
 _WARM_UP_RATE = 2000
 # The default messages per second. The second is lower, as its variants run at the same time.
@@ -122,12 +124,13 @@ _STOCK_WITH_FLUSH = _Setup(
     # Without the scheduler's interval, Kafka never looks at flush.ms.
     properties={"log.flush.interval.ms": "1000", "log.flush.scheduler.interval.ms": "1000"},
 )
-_FROM_MEMORY = _Setup("strongbox, from memory", is_stock=False)
-_DURABLE = _Setup("strongbox", is_stock=False, is_durable=True)
+_FETCHERS = {name: str(count) for name, count in choose_replica_fetchers("1g", brokers=2).items()}
+_FROM_MEMORY = _Setup("strongbox, from memory", is_stock=False, properties=_FETCHERS)
+_DURABLE = _Setup("strongbox", is_stock=False, properties=_FETCHERS, is_durable=True)
 _DURABLE_STOCK = _Setup(
     "Stock, `flush.messages=1`",
     is_stock=True,
-    properties={**_STOCK_WITH_BUFFERS.properties, "log.flush.interval.messages": "1"},
+    properties={**_STOCK_WITH_BUFFERS.properties, **_FETCHERS, "log.flush.interval.messages": "1"},
 )
 
 
@@ -469,28 +472,19 @@ def _measure_partitions(variants: Sequence[_Variant], options: argparse.Namespac
     return _format_medians("Partitions", results, ["CPU, % of a core"])
 
 
-class _DurabilityCase:
-    """One variant's topic and producers, for one number of partitions."""
+class _LibrdkafkaCase:
+    """librdkafka's producers for one variant's topic. They send a request for each partition."""
 
-    def __init__(self, variant: _Variant, partitions: int, rate: int) -> None:
-        self._variant, self._rate = variant, rate
+    def __init__(self, variant: _Variant, topic: str, partitions: int) -> None:
         self._is_wide = partitions != _PARTITIONS_PER_TOPIC
-        self._topic = variant.create_wide_topic(partitions) if self._is_wide else variant.replicated
         settings = LIBRDKAFKA_WRITE_SETTINGS
-        self._timed = _TimedSender(variant, [self._topic], partitions, settings)
-        self._fast = _Sender(variant, [self._topic], width=partitions, settings=settings)
+        self._timed = _TimedSender(variant, [topic], partitions, settings)
+        self._fast = _Sender(variant, [topic], width=partitions, settings=settings)
 
-    def measure(self) -> _Figures:
-        os.sync()  # no turn pays for an earlier one's writeback
-        latencies = self._timed.time_messages(self._rate, _DURABILITY_TURN_S)
-        figures = {f"{it}, ms": _percentile(latencies, _PERCENTILES[it]) for it in ("p50", "p99")}
-        figures[_LIBRDKAFKA_RATE] = self._measure_librdkafka()
-        os.sync()
-        figures[_JAVA_RATE] = self._measure_java()
-        say(f"{self._variant.name}: {[round(figure) for figure in figures.values()]}")
-        return figures
+    def time_messages(self, rate: int) -> list[float]:
+        return self._timed.time_messages(rate, _DURABILITY_TURN_S)
 
-    def _measure_librdkafka(self) -> float:
+    def measure_rate(self) -> float:
         start, count = time.monotonic(), 0
         while time.monotonic() - start < _DURABILITY_TURN_S:
             if self._is_wide:
@@ -504,38 +498,79 @@ class _DurabilityCase:
         self._fast.finish()
         return count / (time.monotonic() - start)
 
-    def _measure_java(self) -> float:
-        client = self._variant.client
-        settings = JAVA_WRITE_SETTINGS | {
+
+class _JavaCase:
+    """Java's producer for one variant's topic. It sends one request for all partitions."""
+
+    def __init__(self, variant: _Variant, topic: str, jvm: subprocess.Popen[str]) -> None:
+        self._topic, self._jvm = topic, jvm
+        client = variant.client
+        self._settings = JAVA_WRITE_SETTINGS | {
             "bootstrap.servers": client["bootstrap.servers"], "security.protocol": "SSL",
             "ssl.keystore.type": "PEM", "ssl.keystore.location": client["ssl.key.location"],
             "ssl.truststore.type": "PEM", "ssl.truststore.location": client["ssl.ca.location"],
         }  # fmt: skip
-        output = subprocess.check_output(
-            ["java", "-XX:+UseSerialGC", "-cp", f"{jars(KAFKA_4)}/*",
-             Path(__file__).with_name("SpreadRecords.java"), self._topic, str(_DURABILITY_TURN_S),
-             *map("=".join, settings.items())],
-            text=True,
-        )  # fmt: skip
-        return float(output.split()[-1])
+
+    def time_messages(self, rate: int) -> list[float]:
+        return self._run(rate)
+
+    def measure_rate(self) -> float:
+        return self._run(0)[0]
+
+    def _run(self, rate: int) -> list[float]:
+        assert self._jvm.stdout
+        settings = map("=".join, self._settings.items())
+        print(self._topic, _DURABILITY_TURN_S, rate, *settings, file=self._jvm.stdin, flush=True)
+        for line in self._jvm.stdout:
+            if line.startswith("result "):  # the others are Kafka's log
+                return [float(word) for word in line.split()[1:]]
+        raise SystemExit("Java's producer has failed")
+
+
+_DurabilityCase = _LibrdkafkaCase | _JavaCase
+
+
+def _take_durability_turn(name: str, case: _DurabilityCase, rate: int) -> _Figures:
+    os.sync()  # no turn pays for an earlier one's writeback
+    latencies = case.time_messages(rate)
+    figures = {f"{it}, ms": _percentile(latencies, _PERCENTILES[it]) for it in ("p50", "p99")}
+    figures[_DURABILITY_RATE] = case.measure_rate()
+    say(f"{name}: {[round(figure) for figure in figures.values()]}")
+    return figures
+
+
+def _compare_durability(
+    cases: Mapping[str, _DurabilityCase], options: argparse.Namespace
+) -> list[dict[str, _Figures]]:
+    """Warm the cases up, and return each round's figures by variant."""
+    end = time.monotonic() + options.warm_up / 4
+    while time.monotonic() < end:
+        for case in cases.values():
+            case.measure_rate()
+    rounds, order, rate = [], [*cases], options.rate or _LATENCY_RATE
+    for _ in range(options.rounds):
+        rounds.append({name: _take_durability_turn(name, cases[name], rate) for name in order})
+        order.append(order.pop(0))
+    return rounds
 
 
 def _measure_durability(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
     results: dict[str, list[dict[str, _Figures]]] = {}
-    rate = options.rate or _LATENCY_RATE
-    for partitions in (_PARTITIONS_PER_TOPIC, *(options.partitions or (1000,))):
-        say(f"durability: {partitions} partitions")
-        cases = [(it.name, _DurabilityCase(it, partitions, rate)) for it in variants]
-        # The warm-up goes to the first case, whose code the others use too.
-        end = time.monotonic() + (0 if results else options.warm_up)
-        while time.monotonic() < end:
-            for _, case in cases:
-                case.measure()
-        rounds = results[f"{partitions:,}"] = []
-        for _ in range(options.rounds):
-            rounds.append({name: case.measure() for name, case in cases})
-            cases.append(cases.pop(0))
-    return _format_medians("Partitions", results, [_LIBRDKAFKA_RATE, _JAVA_RATE], _FROM_MEMORY)
+    source = Path(__file__).with_name("SpreadRecords.java")
+    command = ["java", "-XX:+UseSerialGC", "-cp", f"{jars(KAFKA_4)}/*", str(source)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as jvm:
+        for partitions in (_PARTITIONS_PER_TOPIC, *(options.partitions or (1000,))):
+            say(f"durability: {partitions} partitions")
+            is_wide = partitions != _PARTITIONS_PER_TOPIC
+            topics = {
+                it: it.create_wide_topic(partitions) if is_wide else it.replicated
+                for it in variants
+            }
+            java = {it.name: _JavaCase(it, topics[it], jvm) for it in variants}
+            results[f"{partitions:,}, Java"] = _compare_durability(java, options)
+            librdkafka = {it.name: _LibrdkafkaCase(it, topics[it], partitions) for it in variants}
+            results[f"{partitions:,}, librdkafka"] = _compare_durability(librdkafka, options)
+    return _format_medians("Partitions", results, [_DURABILITY_RATE], _FROM_MEMORY)
 
 
 def _percentile(values: Sequence[float], share: float) -> float:

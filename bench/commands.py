@@ -62,7 +62,7 @@ _COMMANDS = {
         *_strongbox(
             "--help", "help", "commands", "settings", "checks", "refusals", "completion bash",
             "ports", "readiness", "ca show", "ca request", "custody show", "metrics",
-            "clients issue application0", "clients renew --all", "clients list",
+            "clients issue applicationN", "clients renew --all", "clients list",
         ),
     ],
     _RECORDED: [*_both_forms("site --dry")],
@@ -243,7 +243,8 @@ class Benchmark:
             folder.create()
         for command in commands:
             rounds = [
-                [it.measure(command) for it in folders] for _ in range(self._asked.rounds + 1)
+                [it.measure(command.replace("applicationN", f"application{n}")) for it in folders]
+                for n in range(self._asked.rounds + 1)
             ]
             for checkout, costs in zip(checkouts, zip(*rounds, strict=True), strict=True):
                 self._costs[cluster, command][checkout, size] = list(costs[1:] or costs)

@@ -10,6 +10,7 @@ from strongbox.services.jvm_option_validation import parse_heap_mib
 NETWORK_THREADS = "num.network.threads"
 # Rules of thumb for what a JVM takes besides its heap, and for the operating system.
 _JVM_OVERHEAD_MIB, _SYSTEM_MIB = 200, 256
+_FETCH_RESPONSE_MIB = 10  # Kafka's replica.fetch.response.max.bytes
 
 
 def choose_broker_heap(host: Resources) -> str:
@@ -39,6 +40,15 @@ def choose_broker_threads(host: Resources, heap: str) -> dict[str, int]:
     return {
         NETWORK_THREADS: min(max(cores, 3), 16),  # for each listener; they do its TLS work
         "num.io.threads": min(max(2 * cores, 8), 16),
-        "num.replica.fetchers": min(max(cores // 4, 1), 4),
         "num.recovery.threads.per.data.dir": min(max(cores // 2, 2), 8),
     }
+
+
+def choose_replica_fetchers(heap: str, brokers: int) -> dict[str, int]:
+    """Return how many threads replicate from each other broker, as a property.
+
+    A leader visits all of a thread's partitions for each fetch, and the thread waits for the disk
+    after it. So more threads help even on few cores. Their responses get a quarter of the heap.
+    """
+    fitting = parse_heap_mib(heap) // 4 // (_FETCH_RESPONSE_MIB * max(brokers - 1, 1))
+    return {"num.replica.fetchers": min(max(fitting, 1), 8)}

@@ -39,7 +39,9 @@ class _ThreeRacks:
 
     def __init__(self, cluster, folder):
         cluster.start_controller()
-        properties = {"offsets.topic.num.partitions": 1, "num.network.threads": 1}
+        properties = {
+            "offsets.topic.num.partitions": 1, "num.network.threads": 1, "num.replica.fetchers": 2
+        }  # fmt: skip
         self.brokers = [
             cluster.start_broker(
                 number, {}, options=[JAVA[1]], properties=properties, kafka_heap=HEAP,

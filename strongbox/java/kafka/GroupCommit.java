@@ -34,7 +34,7 @@ final class GroupCommit {
     }
 
     private static final Logger LOG = LoggerFactory.getLogger(GroupCommit.class);
-    private static final int THREADS = 32;
+    private static final int THREADS = 128;
     // For appends that nothing waits for, such as those with acks=0.
     private static final long IDLE_INTERVAL_MS = 200;
     private static final long SECOND_NS = TimeUnit.SECONDS.toNanos(1);

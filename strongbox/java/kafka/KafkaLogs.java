@@ -10,9 +10,9 @@ import java.nio.channels.FileChannel;
 import java.nio.file.NoSuchFileException;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
@@ -57,8 +57,10 @@ final class KafkaLogs {
     private final Method hasOfflineLogDir = failures.getClass().getMethod("hasOfflineLogDir", String.class);
     // A future log is the copy of a partition that moves to another disk.
     private final List<Object> logMaps = List.of(readMap("futureLogs"), readMap("currentLogs"));
-    private final Map<Object, Progress> progressByLog = new WeakHashMap<>();
     private final BackgroundTask task;
+    // In the same order. Every round visits every log, and a map's lookups would double that cost.
+    private List<Object> knownLogs = List.of();
+    private List<Progress> progresses = List.of();
     private Method endGetter;
     private volatile String lastWarning = "";
 
@@ -81,14 +83,28 @@ final class KafkaLogs {
 
     /** Returns those of the wanted logs that have changed. Only one thread may call it. */
     List<Change> listChanges(Predicate<Object> isWanted) throws ReflectiveOperationException {
+        List<Object> logs = list();
+        if (!logs.equals(knownLogs)) {
+            replaceKnownLogs(logs);
+        }
         List<Change> changes = new ArrayList<>();
-        for (Object log : list()) {
-            Progress progress = progressByLog.computeIfAbsent(log, first -> new Progress());
+        for (int index = 0; index < logs.size(); index++) {
+            Object log = logs.get(index);
+            Progress progress = progresses.get(index);
             if (readEnd(log) != progress.end && isWanted.test(log)) {
                 changes.add(new Change(log, progress));
             }
         }
         return changes;
+    }
+
+    private void replaceKnownLogs(List<Object> logs) {
+        Map<Object, Progress> former = new IdentityHashMap<>();
+        for (int index = 0; index < knownLogs.size(); index++) {
+            former.put(knownLogs.get(index), progresses.get(index));
+        }
+        knownLogs = logs;
+        progresses = logs.stream().map(log -> former.computeIfAbsent(log, first -> new Progress())).toList();
     }
 
     int countLiveDirectories() throws ReflectiveOperationException {

@@ -191,7 +191,7 @@ def test_unequal_shared_hosts_get_heaps_and_threads_that_fit(operator):
     assert (shared["kafka_heap"], shared["controller_heap"]) == ("4g", "1g")
     assert own == [{"kafka_heap": "6g"}, {}, {}]
     assert shared["kafka_config"] == {
-        "num.network.threads": 8, "num.io.threads": 16, "num.replica.fetchers": 2,
+        "num.network.threads": 8, "num.io.threads": 16, "num.replica.fetchers": 8,
         "num.recovery.threads.per.data.dir": 4,
     }  # fmt: skip
 

@@ -48,6 +48,14 @@ def test_heaps_follow_the_nominal_memory(memory_mib, broker, shared, dedicated):
     assert [sizing.choose_controller_heap(host, it) for it in (True, False)] == [shared, dedicated]
 
 
+@pytest.mark.parametrize(
+    ("heap", "brokers", "fetchers"),
+    [("1g", 1, 8), ("1g", 3, 8), ("384m", 3, 4), ("6g", 30, 5), ("1g", 100, 1)],
+)
+def test_replica_fetchers_responses_fit_into_the_heap(heap, brokers, fetchers):
+    assert sizing.choose_replica_fetchers(heap, brokers) == {"num.replica.fetchers": fetchers}
+
+
 @pytest.mark.parametrize("heap", ["1g", "2g", "4g", "6g"])
 def test_many_cores_do_not_lower_the_record_size_limit(heap):
     threads = sizing.choose_broker_threads(Resources(64_000, 128), heap)
