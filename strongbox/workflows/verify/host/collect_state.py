@@ -56,7 +56,6 @@ from strongbox.workflows.verify.host.host_state import (
     GuardResult,
     HostState,
     HostStateQuery,
-    Jar,
     Memberships,
     OpenSocket,
     ProcessState,
@@ -166,10 +165,12 @@ def _format_ctime(info: os.stat_result) -> str:
     return f"{seconds}.{rest:09}0"
 
 
-def compare_software(folder: str, record: str) -> SoftwareState:
+def compare_software(folder: str, record: str, digests: dict[str, str]) -> SoftwareState:
     """Return the software files that differ from the checksums recorded at installation.
 
     A ctime cannot be forged, so only files whose ctime has changed are read.
+
+    :param digests: receives the SHA-256 of each recorded regular file, by path.
     """
     try:
         recorded = _read_checksums(folder, record)
@@ -180,22 +181,14 @@ def compare_software(folder: str, record: str) -> SoftwareState:
     }
     changed = recorded.keys() ^ current.keys()
     for path in recorded.keys() & current.keys():
-        ctime, digest = recorded[path]
-        if ctime != _format_ctime(current[path]) and read_path_state(path).sha256 != digest:
+        ctime, expected = recorded[path]
+        is_untouched = ctime == _format_ctime(current[path])
+        digest = expected if is_untouched else read_path_state(path).sha256
+        if digest != expected:
             changed.add(path)
+        if stat.S_ISREG(current[path].st_mode):
+            digests[path] = digest
     return SoftwareState(recorded=True, changed=sorted(changed)[:_MAX_EXAMPLES])
-
-
-def _list_installed_jars(query: HostStateQuery) -> list[Jar]:
-    """Return the host's jars. As in `compare_software`, only those with a new ctime are hashed."""
-    unchanged = {}
-    for folder, record in query.installed.items():
-        with suppress(OSError, ValueError):
-            for path, (ctime, digest) in _read_checksums(folder, record).items():
-                info = os.lstat(path)
-                if stat.S_ISREG(info.st_mode) and ctime == _format_ctime(info):
-                    unchanged[path] = digest
-    return list_jars([query.software, *query.installed], unchanged)
 
 
 def inspect_account(name: str) -> Memberships:
@@ -490,13 +483,16 @@ def inspect_host(query: HostStateQuery) -> HostState:
     read, kafka, zookeeper = read_or_explain, query.kafka, query.zookeeper
     unit = read(lambda: _inspect_unit(query.unit))
     pid = 0 if isinstance(unit, Unreadable) else int(unit.MainPID or 0)
+    digests: dict[str, str] = {}
+    installed = {
+        folder: read(partial(compare_software, folder, record, digests))
+        for folder, record in query.installed.items()
+    }
+    software = [query.software, *query.installed]
     return HostState(
         paths=read(lambda: probe_paths(query.paths)),
         below=read(lambda: _scan_folder_trees(query)),
-        installed={
-            folder: read(partial(compare_software, folder, record))
-            for folder, record in query.installed.items()
-        },
+        installed=installed,
         account=read(lambda: _inspect_account_and_processes(query.user)),
         unit=unit,
         started_with=read(lambda: [*read_startup_digests(query.unit).items()]),
@@ -516,7 +512,7 @@ def inspect_host(query: HostStateQuery) -> HostState:
         kafka=read(lambda: exchange_broker_frames(kafka)) if kafka else None,
         zookeeper=read(lambda: collect_znode_acls(zookeeper)) if zookeeper else None,
         guard=read(lambda: run_start_guard(query.guard, query.folders)) if query.guard else None,
-        jars=read(lambda: _list_installed_jars(query)) if query.with_jars else None,
+        jars=read(lambda: list_jars(software, digests)) if query.with_jars else None,
         is_root_encrypted=read(is_root_encrypted),
         other_units={name: read(partial(_inspect_other_unit, name)) for name in query.other_units},
     )

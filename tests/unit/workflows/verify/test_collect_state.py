@@ -10,7 +10,6 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -129,9 +128,9 @@ def test_software_record_covers_dangling_and_folder_symlinks(folder, tmp_path):
         (folder / name).symlink_to(target)
     record = tmp_path / "record"
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert collect_state.compare_software(str(folder), str(record)).changed == []
+    assert collect_state.compare_software(str(folder), str(record), {}).changed == []
     (folder / "dangling").unlink()
-    assert collect_state.compare_software(str(folder), str(record)).changed == [
+    assert collect_state.compare_software(str(folder), str(record), {}).changed == [
         f"{folder}/dangling"
     ]
 
@@ -144,25 +143,26 @@ def test_jar_that_changed_since_its_installation_is_listed_with_its_new_digest(f
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
     for name in ("changed", "new"):
         (folder / f"{name}.jar").write_text("new")
-    query = SimpleNamespace(software=str(folder), installed={str(folder): str(record)})
-    assert {jar.path: jar.sha256 for jar in collect_state._list_installed_jars(query)} == {
+    digests = {}
+    collect_state.compare_software(str(folder), str(record), digests)
+    assert {jar.path: jar.sha256 for jar in collect_state.list_jars([folder], digests)} == {
         str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in folder.glob("*.jar")
     }
 
 
 def test_software_comparison_finds_changed_files_and_ignores_touched_ones(folder, tmp_path):
     record = tmp_path / "record"
-    assert collect_state.compare_software(str(folder), str(record)) == SoftwareState(False, [])
+    assert collect_state.compare_software(str(folder), str(record), {}) == SoftwareState(False, [])
     record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
-    assert collect_state.compare_software(str(folder), str(record)) == SoftwareState(True, [])
+    assert collect_state.compare_software(str(folder), str(record), {}) == SoftwareState(True, [])
     (folder / "b").chmod(0o644)
-    assert collect_state.compare_software(str(folder), str(record)).changed == []
+    assert collect_state.compare_software(str(folder), str(record), {}).changed == []
     before = (folder / "b").stat()
     (folder / "b").write_text("y")
     os.utime(folder / "b", ns=(before.st_atime_ns, before.st_mtime_ns))
     (folder / "log/a").unlink()
     (folder / "log/planted.jar").symlink_to("/etc/passwd")
-    assert collect_state.compare_software(str(folder), str(record)).changed == [
+    assert collect_state.compare_software(str(folder), str(record), {}).changed == [
         f"{folder}/b", f"{folder}/log/a", f"{folder}/log/planted.jar",
     ]  # fmt: skip
 
