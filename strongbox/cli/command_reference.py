@@ -5,12 +5,14 @@ from __future__ import annotations
 import inspect
 import textwrap
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
+from typing import Any
 
 import click
 
 from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
 from strongbox.cli.reference_pages import escape_markdown, escape_table_cell
+from strongbox.operator_io.disk_cache import load_or_derive
 
 _HEAD = """\
 # Commands and deploys
@@ -84,7 +86,10 @@ def walk_command_contexts(
 
 
 def list_command_help(main: click.Command) -> list[HelpEntry]:
-    return [*map(_make_help_entry, walk_command_contexts(main))]
+    def describe_all() -> list[tuple[Any, ...]]:
+        return [astuple(_make_help_entry(context)) for context in walk_command_contexts(main)]
+
+    return [HelpEntry(*fields) for fields in load_or_derive("commands", describe_all)]
 
 
 def _make_help_entry(context: click.Context) -> HelpEntry:

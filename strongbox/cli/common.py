@@ -9,20 +9,16 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy from rich.table import Table
 
 from strongbox.cli.command_group import (
     EXIT_UNKNOWN,
     INVENTORY_KEY,
     CliError,
 )
-from strongbox.custody.protocol import CustodyError
-from strongbox.inventory.cluster import Cluster
-from strongbox.inventory.loader import read_cluster
-from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
-from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     INVENTORY_VARIABLE,
     CommandForm,
@@ -30,11 +26,13 @@ from strongbox.operator_io.suggested_commands import (
     use_command_form,
 )
 from strongbox.operator_io.text import abbreviate, escape_unprintable
-from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-
-if TYPE_CHECKING:
-    from rich.table import Table
+lazy from strongbox.custody.protocol import CustodyError
+lazy from strongbox.inventory.cluster import Cluster
+lazy from strongbox.inventory.loader import read_cluster
+lazy from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
+lazy from strongbox.operator_io.errors import OperatorError
+lazy from strongbox.operator_io.uncommitted import remind_to_commit
 
 # The command groups that need only keys and CAs, and so also serve users of single roles.
 _FOR_SINGLE_ROLES = ("ca", "custody")
@@ -126,8 +124,6 @@ def build_table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
     Control characters in cells are escaped, because clients choose some of the names shown. A
     newline continues a cell within its column.
     """
-    from rich.table import Table  # slow, and many commands print no table
-
     result = Table(*heads, box=None, pad_edge=False)
     for row in rows:
         result.add_row(*("\n".join(map(escape_unprintable, cell.split("\n"))) for cell in row))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
-from strongbox.operator_io.limited_read import read_file
 from strongbox.runtime.deploys_on_command_line import PACKAGE
+lazy from strongbox.operator_io.limited_read import read_file
 
 _PACKAGED = Path(__file__).parents[1] / "deploys"
 
@@ -33,6 +33,8 @@ def _list_files(folder: Path) -> dict[str, Path]:
 def read_docstring(path: Path) -> str:
     """Return a deploy's docstring without importing it, which needs a running pyinfra."""
     try:
-        return ast.get_docstring(ast.parse(read_file(path))) or ""
+        # `read_file` imports pyinfra, which `strongbox run` would then load twice.
+        source = path.read_bytes() if path.parent == _PACKAGED else read_file(path)
+        return ast.get_docstring(ast.parse(source)) or ""
     except OSError, SyntaxError, ValueError:
         return ""  # pyinfra reports the error

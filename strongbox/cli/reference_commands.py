@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Callable, Sequence
 
 import click
-from rich.console import Console
+lazy from rich.console import Console
 
 from strongbox.cli import command_reference, main, manual_search, reference_pages
 from strongbox.cli.command_group import CliError
@@ -146,12 +146,10 @@ def checks(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
     Example:
       strongbox checks swap
     """
-    from strongbox.workflows.verify.verification_inputs import list_all_checks
-
     if markdown:
         _print_markdown_page(reference_pages.render_checks_table, words, as_json)
         return
-    rows = [(check.id, check.claim, ", ".join(check.serves)) for check in list_all_checks()]
+    rows = reference_pages.list_check_rows()
     _print_matching_rows(("check", "claim", "evidence of"), rows, words, as_json)
 
 

@@ -6,8 +6,10 @@ import re
 from collections.abc import Iterator, Sequence
 
 from strongbox.cli.setting_rows import SettingRow, list_role_settings
-from strongbox.inventory.cluster import ROLES
-from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
+from strongbox.operator_io.disk_cache import load_or_derive
+lazy from strongbox.inventory.cluster import ROLES
+lazy from strongbox.roles.volumes.refusal_reasons import VolumeRefusalReason
+lazy from strongbox.workflows.verify.verification_inputs import list_all_checks
 
 _HEAD = """\
 # Settings
@@ -101,12 +103,15 @@ def render_settings_page() -> str:
     return "".join(parts)
 
 
-def render_checks_table() -> str:
-    from strongbox.workflows.verify.verification_inputs import list_all_checks
+def list_check_rows() -> list[tuple[str, str, str]]:
+    """Return each check's ID, its claim, and the requirements that it is evidence of."""
+    return load_or_derive(
+        "checks", lambda: [(it.id, it.claim, ", ".join(it.serves)) for it in list_all_checks()]
+    )
 
-    rows = [
-        f"| `{item.id}` | {item.claim} | {', '.join(item.serves)} |\n" for item in list_all_checks()
-    ]
+
+def render_checks_table() -> str:
+    rows = [f"| `{name}` | {claim} | {serves} |\n" for name, claim, serves in list_check_rows()]
     return "| check | claim | evidence of |\n|---|---|---|\n" + "".join(rows)
 
 

@@ -20,7 +20,6 @@ from strongbox.cli.command_group import CliError, CliGroup, _normalize_deploy_na
 from strongbox.cli.common import inventory_option
 from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, read_docstring
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
-from strongbox.inventory.loader import WRONG_FOLDER_HINT
 from strongbox.operator_io.suggested_commands import (
     ARGUMENTS,
     INVENTORY_VARIABLE,
@@ -34,6 +33,7 @@ from strongbox.operator_io.suggested_commands import (
 from strongbox.operator_io.text import escape_controls
 from strongbox.runtime.host_selection import split_patterns
 from strongbox.runtime.run_diff import FULL_DIFF
+lazy from strongbox.inventory.loader import WRONG_FOLDER_HINT
 
 _PASSED_FLAGS = {
     "dry": (["--dry", "--dry-run"], "Show what would change, and change nothing."),

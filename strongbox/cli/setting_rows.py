@@ -6,19 +6,20 @@ import json
 import re
 import textwrap
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from enum import Enum
 from fractions import Fraction
 from functools import cache
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
-from pydantic.fields import FieldInfo
+lazy from pydantic.fields import FieldInfo
 
 from strongbox.engine.removed_settings import RENAMED_SETTINGS
-from strongbox.engine.settings import RoleSettings, Settings
-from strongbox.inventory.cluster import ROLES
+from strongbox.operator_io.disk_cache import load_or_derive
 from strongbox.operator_io.suggested_commands import format_flag, is_option_of_any_deploy
+lazy from strongbox.engine.settings import RoleSettings, Settings
+lazy from strongbox.inventory.cluster import ROLES
 
 _KINDS = {str: "string", int: "integer", bool: "boolean", float: "number"}
 
@@ -149,4 +150,12 @@ def list_setting_rows() -> list[SettingRow]:
 
 @cache
 def _build_setting_rows() -> tuple[SettingRow, ...]:
-    return tuple(row for role in ROLES for row in list_role_settings(role))
+    def describe_all() -> list[tuple[Any, ...]]:
+        return [astuple(row) for role in ROLES for row in list_role_settings(role)]
+
+    return tuple(map(_restore_row, load_or_derive("settings", describe_all)))
+
+
+def _restore_row(fields: Sequence[Any]) -> SettingRow:
+    key, kind, default, meaning, nested = fields
+    return SettingRow(key, kind, default, meaning, [*map(_restore_row, nested)])

@@ -15,7 +15,8 @@ from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
 from typing import Any
 
-_FOLDER = Path(cache_from_source(str(Path(__file__).parents[1] / "__init__.py"))).parent
+_PACKAGE = Path(__file__).parents[1]
+_FOLDER = Path(cache_from_source(str(_PACKAGE / "__init__.py"))).parent
 _DIGEST_BYTES = 32
 
 
@@ -31,6 +32,25 @@ def load_or_compute[T](name: str, inputs: object, compute: Callable[[], T]) -> T
         result = compute()
         _store(name, inputs, result)
     return result
+
+
+def load_or_derive[T](name: str, compute: Callable[[], T]) -> T:
+    """As `load_or_compute`, for a result that depends only on strongbox's own files.
+
+    That saves imports. A change is noticed as for bytecode: by a file's time and size.
+    """
+    return load_or_compute(name, _list_file_versions(), compute)
+
+
+def _list_file_versions() -> list[tuple[str, int, int]]:
+    versions = []
+    for folder, subfolders, names in os.walk(_PACKAGE):
+        subfolders[:] = [name for name in subfolders if name != "__pycache__"]
+        for path in (f"{folder}/{name}" for name in names):
+            with suppress(FileNotFoundError):  # such as an editor's lock, a link to nothing
+                status = os.stat(path)  # noqa: PTH116
+                versions.append((path, status.st_mtime_ns, status.st_size))
+    return sorted(versions)
 
 
 def _locate(name: str) -> Path:

@@ -13,8 +13,8 @@ from dataclasses import replace
 from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 
-from strongbox.engine.deploy_needs import SITE_NEEDS, DeployNeeds
-from strongbox.operator_io.limited_read import read_file
+lazy from strongbox.engine.deploy_needs import SITE_NEEDS, DeployNeeds
+lazy from strongbox.operator_io.limited_read import read_file
 
 PACKAGE = "strongbox.deploys"
 

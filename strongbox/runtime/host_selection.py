@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from fnmatch import fnmatch
 from typing import Any
 
-from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
+lazy from strongbox.operator_io.errors import OperatorError
 
 _HOST_LISTS = ("skip_hosts", "rotate_without", "move_off")
 

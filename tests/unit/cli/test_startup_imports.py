@@ -25,8 +25,21 @@ def test_the_manual_loads_no_library_but_click():
     assert not loaded & {"pyinfra", "pydantic", "cryptography", "rich"}
 
 
+@pytest.mark.parametrize("command", ["run site --help", "settings", "checks", "commands"])
+def test_command_that_only_describes_loads_no_role_the_second_time(command):
+    """`run` then becomes pyinfra, and would have loaded them for nothing."""
+    run = f"main({command.split()}, standalone_mode=False)"
+    script = f"import sys; from strongbox.cli import main; {run}; print(*sys.modules)"
+    first, second = (
+        subprocess.check_output([sys.executable, "-c", script], text=True).splitlines()
+        for _ in range(2)
+    )
+    assert first[:-1] == second[:-1]
+    assert not {"pyinfra", "pydantic"} & {*second[-1].split()}
+
+
 def test_reading_an_inventory_loads_settings_but_no_code_for_hosts():
-    loaded = _list_loaded_modules("strongbox.cli.common", "strongbox.inventory.file_reader")
+    loaded = _list_loaded_modules("strongbox.inventory.loader", "strongbox.inventory.file_reader")
     others = {"rich", "strongbox.engine.host_calls", "strongbox.roles.volumes.plan"}
     assert not loaded & (_FOR_HOSTS | others)
 

@@ -25,6 +25,17 @@ def test_result_is_reused_until_its_inputs_change(folder):
     assert len([*folder.iterdir()]) == 1
 
 
+def test_derived_result_is_reused_until_a_file_of_the_package_changes(tmp_path, monkeypatch):
+    module, count = tmp_path / "package/roles/settings.py", iter(range(9)).__next__
+    module.parent.mkdir(parents=True)
+    monkeypatch.setattr(disk_cache, "_PACKAGE", tmp_path / "package")
+    results = []
+    for change in (module.touch, str, lambda: module.write_text("x = 1"), module.unlink):
+        change()
+        results.append(disk_cache.load_or_derive("a", count))
+    assert results == [0, 0, 1, 2]
+
+
 @pytest.mark.parametrize("damage", [lambda _: b"", lambda it: it[:-1], lambda it: it[:-1] + b"x"])
 def test_damaged_file_is_replaced(folder, damage):
     load_or_compute("a", 1, lambda: "first")
