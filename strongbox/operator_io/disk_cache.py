@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import marshal
 import os
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from importlib.util import MAGIC_NUMBER, cache_from_source
@@ -39,7 +40,7 @@ def load_or_derive[T](name: str, compute: Callable[[], T]) -> T:
 
     That saves imports. A change is noticed as for bytecode: by a file's time and size.
     """
-    return load_or_compute(name, _list_file_versions(), compute)
+    return load_or_compute(name, (_list_file_versions(), sys.flags.optimize), compute)
 
 
 def _list_file_versions() -> list[tuple[str, int, int]]:
