@@ -39,7 +39,9 @@ def choose_racks(
 def _parse_answer(brokers: Sequence[str], racks: Sequence[str]) -> dict[str, str]:
     if racks and len(racks) != len(brokers):
         raise ValueError(f"there are {len(brokers)} brokers: name a rack for each, or none")
-    return dict(zip(brokers, map(validate_rack_name, racks), strict=False))
+    by_broker = dict(zip(brokers, map(validate_rack_name, racks), strict=False))
+    # One rack spreads nothing, and `verify` would report it.
+    return by_broker if len({*racks}) > 1 else {}
 
 
 def _validate_options(brokers: Sequence[str], racks: Mapping[str, str]) -> Mapping[str, str]:

@@ -27,8 +27,9 @@ def test_question_is_repeated_until_each_broker_has_a_valid_rack(answers, capsys
     assert "there are 3 brokers" in errors and "'c!' is not a rack name" in errors
 
 
-def test_enter_declares_no_rack(answers):
-    answers.append("")
+@pytest.mark.parametrize("answer", ["", "a a a"])
+def test_enter_or_one_rack_for_all_declares_none(answers, answer):
+    answers.append(answer)
     assert choose_racks(_BROKERS, {}, can_ask=True) == {}
 
 
