@@ -124,7 +124,7 @@ _STOCK_WITH_FLUSH = _Setup(
     # Without the scheduler's interval, Kafka never looks at flush.ms.
     properties={"log.flush.interval.ms": "1000", "log.flush.scheduler.interval.ms": "1000"},
 )
-_FETCHERS = {name: str(count) for name, count in choose_replica_fetchers("1g", brokers=2).items()}
+_FETCHERS = {name: str(count) for name, count in choose_replica_fetchers(brokers=2).items()}
 _FROM_MEMORY = _Setup("strongbox, from memory", is_stock=False, properties=_FETCHERS)
 _DURABLE = _Setup("strongbox", is_stock=False, properties=_FETCHERS, is_durable=True)
 _DURABLE_STOCK = _Setup(

@@ -10,7 +10,7 @@ from strongbox.services.jvm_option_validation import parse_heap_mib
 NETWORK_THREADS = "num.network.threads"
 # Rules of thumb for what a JVM takes besides its heap, and for the operating system.
 _JVM_OVERHEAD_MIB, _SYSTEM_MIB = 200, 256
-_FETCH_RESPONSE_MIB = 10  # Kafka's replica.fetch.response.max.bytes
+_FETCHERS_IN_TOTAL, _DEFAULT_FETCH_BYTES = 64, 10 << 20
 
 
 def choose_broker_heap(host: Resources) -> str:
@@ -44,11 +44,15 @@ def choose_broker_threads(host: Resources, heap: str) -> dict[str, int]:
     }
 
 
-def choose_replica_fetchers(heap: str, brokers: int) -> dict[str, int]:
-    """Return how many threads replicate from each other broker, as a property.
+def choose_replica_fetchers(brokers: int) -> dict[str, int]:
+    """Return the properties of the threads that replicate from each other broker.
 
     A leader visits all of a thread's partitions for each fetch, and the thread waits for the disk
-    after it. So more threads help even on few cores. Their responses get a quarter of the heap.
+    after it. So more threads help even on few cores. Together they buffer no more than Kafka's
+    single thread does by default.
     """
-    fitting = parse_heap_mib(heap) // 4 // (_FETCH_RESPONSE_MIB * max(brokers - 1, 1))
-    return {"num.replica.fetchers": min(max(fitting, 1), 8)}
+    count = min(max(_FETCHERS_IN_TOTAL // max(brokers - 1, 1), 1), 8)
+    return {
+        "num.replica.fetchers": count,
+        "replica.fetch.response.max.bytes": _DEFAULT_FETCH_BYTES // count,
+    }

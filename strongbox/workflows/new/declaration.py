@@ -207,7 +207,7 @@ def render_sizing(hosts: Sequence[NewHost]) -> str:
         threads = sizing.choose_broker_threads(
             min(brokers, key=lambda resources: resources.cores), heap
         )
-        threads |= sizing.choose_replica_fetchers(heap, sum(host.is_broker for host in hosts))
+        threads |= sizing.choose_replica_fetchers(sum(host.is_broker for host in hosts))
         entries = "".join(f'    "{name}": {count},\n' for name, count in threads.items())
         text += (
             "# Add other broker properties here: a second kafka_config would replace this one.\n"

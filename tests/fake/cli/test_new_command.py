@@ -192,7 +192,7 @@ def test_unequal_shared_hosts_get_heaps_and_threads_that_fit(operator):
     assert own == [{"kafka_heap": "6g"}, {}, {}]
     assert shared["kafka_config"] == {
         "num.network.threads": 8, "num.io.threads": 16, "num.replica.fetchers": 8,
-        "num.recovery.threads.per.data.dir": 4,
+        "replica.fetch.response.max.bytes": 1_310_720, "num.recovery.threads.per.data.dir": 4,
     }  # fmt: skip
 
 

@@ -48,12 +48,11 @@ def test_heaps_follow_the_nominal_memory(memory_mib, broker, shared, dedicated):
     assert [sizing.choose_controller_heap(host, it) for it in (True, False)] == [shared, dedicated]
 
 
-@pytest.mark.parametrize(
-    ("heap", "brokers", "fetchers"),
-    [("1g", 1, 8), ("1g", 3, 8), ("384m", 3, 4), ("6g", 30, 5), ("1g", 100, 1)],
-)
-def test_replica_fetchers_responses_fit_into_the_heap(heap, brokers, fetchers):
-    assert sizing.choose_replica_fetchers(heap, brokers) == {"num.replica.fetchers": fetchers}
+@pytest.mark.parametrize(("brokers", "fetchers"), [(1, 8), (3, 8), (20, 3), (100, 1)])
+def test_replica_fetchers_buffer_no_more_than_kafkas_single_one(brokers, fetchers):
+    chosen = sizing.choose_replica_fetchers(brokers)
+    assert chosen["num.replica.fetchers"] == fetchers
+    assert 9 << 20 < fetchers * chosen["replica.fetch.response.max.bytes"] <= 10 << 20
 
 
 @pytest.mark.parametrize("heap", ["1g", "2g", "4g", "6g"])
