@@ -197,8 +197,8 @@ def describe_new_flush(observed: ObservedBroker, node: BrokerHost) -> str:
         return ""
     return (
         "this run has brokers flush a record to disk before they acknowledge it, unless its "
-        "replicas are in three racks. Each request then waits for the disk, and throughput can "
-        "fall by a fifth, or more on slow disks. The alternatives: declare three racks with "
+        "replicas are in three racks. Each request then waits for the disk, and a producer's "
+        "throughput can fall by a fifth to two thirds. The alternatives: declare three racks with "
         "independent power in kafka_rack, or set kafka_allow_acks_from_memory = True, with which a "
         "power cut loses acknowledged records (see `strongbox help outages`)"
     )

@@ -19,7 +19,8 @@ from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services import log4j_redaction, record_retention
 from strongbox.wiring.host_inputs import HostInputs
 
-_MIN_ISR, _REPLICAS = "min.insync.replicas", "default.replication.factor"
+_MIN_ISR, _REPLICAS, _RACK = "min.insync.replicas", "default.replication.factor", "broker.rack"
+_RACKS_WITHOUT_FLUSH = 3  # as in RackSpread.java
 
 
 def announce_lower_limits(here: HostInputs) -> None:
@@ -53,16 +54,25 @@ def _announce_broker_changes(here: HostInputs) -> None:
     is_current = state.running and not here.service.lifecycle.needs_restart(state, node)
     if is_current or not state.with_partitions:
         return
-    names = [*record_retention.BROKER_LIMITS, _MIN_ISR, _REPLICAS]
+    names = [*record_retention.BROKER_LIMITS, _MIN_ISR, _REPLICAS, _RACK]
     current = _read_properties(node.properties, names)
     for loss in record_retention.list_broker_losses(current, node.settings.config):
         warn_of_destructive_change(f"kafka_config: with this run, Kafka deletes {loss}")
-    for line in _list_weaker_durability(current, node.settings):
+    racks = {broker.settings.broker_rack for broker in here.brokers.values()} - {""}
+    for line in _list_weaker_durability(current, node.settings, len(racks)):
         _warn_of_notable_change(line)
 
 
-def _list_weaker_durability(current: Mapping[str, str], settings: KafkaSettings) -> list[str]:
+def _list_weaker_durability(
+    current: Mapping[str, str], settings: KafkaSettings, racks: int
+) -> list[str]:
     lines = []
+    has_new_rack = settings.broker_rack != current.get(_RACK, "")
+    if has_new_rack and racks >= _RACKS_WITHOUT_FLUSH and not settings.allow_acks_from_memory:
+        lines.append(
+            "kafka_rack: partitions in three racks acknowledge records before they are on disk, "
+            "so the racks must lose power independently"
+        )
     if settings.effective_min_isr < int(current.get(_MIN_ISR, 1)):
         lines.append(
             f"kafka_min_insync_replicas: topics without their own {_MIN_ISR} acknowledge records "

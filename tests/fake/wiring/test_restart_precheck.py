@@ -89,6 +89,15 @@ def test_dry_run_points_out_a_weaker_durability(run):
     )  # fmt: skip
 
 
+@pytest.mark.parametrize(("racks", "is_named"), [("abc", True), ("aab", False)])
+def test_dry_run_points_out_that_three_new_racks_end_the_flush(run, inventory, racks, is_named):
+    for (_, data), rack in zip(inventory.groups["brokers"], racks, strict=True):
+        data["kafka_rack"] = rack
+    broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
+    output = ended(run("--dry", broker=broker, retention={}), 0)
+    assert ("acknowledge records before they are on disk" in output) is is_named
+
+
 @pytest.mark.parametrize("broker", [OUTDATED | {"internal_port": 9093}, {"internal_port": 9093}])
 def test_sole_broker_is_warned_of_only_if_it_restarts(run, inventory, broker):
     del inventory.groups["brokers"][1:]
