@@ -24,6 +24,9 @@ from tests.support.engine.settings import cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
 COMMANDS = command_reference.list_command_help(main)
+# click keeps a command's first help option, which lacks -h if a test calls it without `main`.
+for _context in command_reference.walk_command_contexts(main):
+    _context.command.get_help_option(_context)
 ENTRIES = [*COMMANDS, *command_reference.list_deploy_help()]
 PAGES = {
     "topics-acls-quotas": "# ACLs\n\nEach is for a principal.\n\n"
