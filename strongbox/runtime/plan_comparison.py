@@ -18,11 +18,13 @@ class HostStep:
     :param lines: all its messages.
     :param change_lines: those of the messages that are changes.
     :param changes: how many changes it counted. 0 if it leaves the host alone.
+    :param open_changes: how many of them depend on the run.
     """
 
     lines: list[str] = field(default_factory=list)
     change_lines: list[str] = field(default_factory=list)
     changes: int = 0
+    open_changes: int = 0
 
 
 #: By operation and host.
@@ -43,6 +45,11 @@ def drop_planned_lines(
         if new := [line for line in lines if line not in shown]:
             unplanned[host] = new
     return unplanned
+
+
+def list_open_hosts(planned: Mapping[str, HostStep]) -> set[str]:
+    """Return the hosts on which a step cannot differ, as its plan left every change to the run."""
+    return {host for host, step in planned.items() if 0 < step.changes == step.open_changes}
 
 
 def describe_differences(

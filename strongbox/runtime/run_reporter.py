@@ -253,6 +253,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.steps[operation][name].lines.append(text)
         if change and text != change.former:
             self.steps[operation][name].change_lines.append(text)
+            self.steps[operation][name].open_changes += change.depends_on_run
         if change and change.is_destructive:
             self.destructive_lines.add(text)
 
@@ -344,12 +345,13 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
     def _print_differences(self, operation: str, planned: Mapping[str, HostStep]) -> None:
         """Print only what a finished step has done or said that its plan did not."""
+        done, open_hosts = self.steps[operation], plan_comparison.list_open_hosts(planned)
         differences = plan_comparison.describe_differences(
-            planned, self.steps[operation], self.finished
+            planned, done, self.finished - open_hosts
         )
         reasons = plan_comparison.drop_planned_lines(self.reasons[operation], planned)
         details = plan_comparison.drop_planned_lines(self.details[operation], planned)
-        changes = {host: step.change_lines for host, step in self.steps[operation].items()}
+        changes = {host: done[host].change_lines for host in done.keys() - open_hosts}
         if differences or plan_comparison.drop_planned_lines(changes, planned):
             self.differing_steps += 1
         for host, lines in differences.items():

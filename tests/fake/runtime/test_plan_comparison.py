@@ -18,6 +18,7 @@ from strongbox.engine.current_host import host_error
 from strongbox.engine.changes import report_change
 from strongbox.engine.changes import show_diff
 from strongbox.engine.run_session import connect_and_lock_hosts
+from strongbox.operator_io.change import Change
 
 @operation()
 def files():
@@ -36,7 +37,7 @@ def users():
     for name in names:
         if name == "error":
             raise host_error("no such user")
-        report_change(f"add {name}")
+        report_change(Change(f"add {name}", depends_on_run=name == "someone"))
     if names:
         yield "true"
 
@@ -84,6 +85,7 @@ def test_approved_plan_is_not_printed_again(approve, options):
         ("", "ann", ["not in the plan", "add ann"]),
         ("ann", "", ["not needed"]),
         ("ann", "bob", ["add bob"]),
+        ("ann someone", "", ["not needed"]),
         ("ann", "ann bob", ["2 changes in place of 1", "add bob"]),
         ("ann bob", "ann", ["1 change in place of 2", "not needed: add bob"]),
     ],
@@ -91,6 +93,14 @@ def test_approved_plan_is_not_printed_again(approve, options):
 def test_result_has_only_what_differed_from_the_plan(approve, planned, done, lines):
     code, result = approve(planned, done)
     assert (code, result[:-1]) == (0, [USERS, *(f"  {line}" for line in lines), DIFFERED])
+
+
+@pytest.mark.parametrize(
+    ("done", "lines"), [("", []), ("ann bob", [USERS, "  add ann", "  add bob"])]
+)
+def test_step_that_depends_on_the_run_does_not_differ(approve, done, lines):
+    code, result = approve("someone", done)
+    assert (code, result[:-1]) == (0, [*lines, "done as planned"])
 
 
 def test_failed_run_says_how_far_it_got(approve):
