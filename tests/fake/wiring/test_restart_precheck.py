@@ -89,6 +89,14 @@ def test_dry_run_points_out_a_weaker_durability(run):
     )  # fmt: skip
 
 
+@pytest.mark.parametrize("former", [{"strongbox.group.commit": "true"}, {}])
+def test_dry_run_points_out_when_acknowledgements_from_memory_begin(run, inventory, former):
+    inventory.everywhere(kafka_allow_acks_from_memory=True)
+    broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
+    output = ended(run("--dry", broker=broker, retention=former), 0)
+    assert ("a power cut can lose them" in output) is bool(former)
+
+
 @pytest.mark.parametrize(("racks", "is_named"), [("abc", True), ("aab", False)])
 def test_dry_run_points_out_that_three_new_racks_end_the_flush(run, inventory, racks, is_named):
     for (_, data), rack in zip(inventory.groups["brokers"], racks, strict=True):
