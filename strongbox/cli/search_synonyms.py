@@ -16,6 +16,7 @@ turn off, disable, switch off
 require, enforce, force, mandatory, only allow
 restart, bounce, rolling
 reboot, boot, power cycle
+flush, fsync, durability, durable, power cut, power loss
 unlock, open, mount, decrypt
 patch, OS updates, kernel, security updates, apt upgrade
 rotate, renew, rollover, reissue, rekey, refresh
