@@ -11,6 +11,7 @@ from strongbox.operator_io.limited_read import MIB, FileTooLargeError, read_file
 PACKAGE = Path(strongbox.__file__).parent
 # These read only files of the package or the kernel, or they run on hosts.
 UNLIMITED = """
+    cli/deploy_catalog
     cli/manual custody/aws_regions custody/backend_support engine/bundler engine/file_operations
     operator_io/disk_cache pki/ca_passphrase protocol/connection roles/connectors/plugins
     roles/ebs/facts roles/hardening/heap_dump_destination roles/metrics/files
