@@ -125,7 +125,8 @@ def _get_fact_cache() -> _FactCache:
     cache = run.get_part(_FactCache)
     # pyinfra prompts before it executes a plan, and before it goes on without a failed host. With
     # -y it does neither; the second is still counted, which only costs a fresh read.
-    prompts = len(state.failed_hosts) + (state.is_executing and state.check_for_changes)
+    has_shown_plan = state.is_executing and state.check_for_changes and not run.is_plan_hidden
+    prompts = len(state.failed_hosts) + has_shown_plan
     if prompts != cache.prompts:
         cache.of.clear()
         cache.prompts = prompts

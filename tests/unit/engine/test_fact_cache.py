@@ -16,6 +16,7 @@ from strongbox.engine.fact_cache import (
     register_prefetch_queries,
 )
 from strongbox.engine.host.probe_dispatcher import END
+from strongbox.engine.run_state import get_run_state
 from tests.support.engine.fact_cache import (
     ONE,
     TWO,
@@ -91,12 +92,15 @@ def test_planning_phase_does_not_invalidate_the_cache():
         assert len(made.asked(ONE)) == 1
 
 
-@pytest.mark.parametrize(("asks", "commands"), [(True, 2), (False, 1)])
-def test_results_from_before_the_confirmation_prompt_are_queried_again(asks, commands):
+@pytest.mark.parametrize(
+    ("plans", "hides", "commands"), [(True, False, 2), (True, True, 1), (False, False, 1)]
+)
+def test_results_from_before_the_confirmation_prompt_are_queried_again(plans, hides, commands):
     with run(executing=False) as made:
-        made.state.check_for_changes = asks
+        made.state.check_for_changes = plans
         with made.on(ONE):
             get_cached_or_query(NOW)
+            get_run_state().is_plan_hidden = hides  # as with -y
         made.state.is_executing = True
         with step(made, ONE, 1):
             get_cached_or_query(NOW)
