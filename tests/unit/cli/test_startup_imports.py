@@ -39,7 +39,9 @@ def test_command_that_only_describes_loads_no_role_the_second_time(command):
 
 
 def test_reading_an_inventory_loads_settings_but_no_code_for_hosts():
-    loaded = _list_loaded_modules("strongbox.inventory.loader", "strongbox.inventory.file_reader")
+    loaded = _list_loaded_modules(
+        "strongbox.cli.common", "strongbox.inventory.loader", "strongbox.inventory.file_reader"
+    )
     others = {"rich", "strongbox.engine.host_calls", "strongbox.roles.volumes.plan"}
     assert not loaded & (_FOR_HOSTS | others)
 
