@@ -20,7 +20,6 @@ from strongbox.services import log4j_redaction, record_retention
 from strongbox.wiring.host_inputs import HostInputs
 
 _MIN_ISR, _REPLICAS, _RACK = "min.insync.replicas", "default.replication.factor", "broker.rack"
-_GROUP_COMMIT = "strongbox.group.commit"
 _RACKS_WITHOUT_FLUSH = 3  # as in RackSpread.java
 
 
@@ -55,10 +54,15 @@ def _announce_broker_changes(here: HostInputs) -> None:
     is_current = state.running and not here.service.lifecycle.needs_restart(state, node)
     if is_current or not state.with_partitions:
         return
-    names = [*record_retention.BROKER_LIMITS, _MIN_ISR, _REPLICAS, _RACK, _GROUP_COMMIT]
+    names = [*record_retention.BROKER_LIMITS, _MIN_ISR, _REPLICAS, _RACK]
     current = _read_properties(node.properties, names)
     for loss in record_retention.list_broker_losses(current, node.settings.config):
         warn_of_destructive_change(f"kafka_config: with this run, Kafka deletes {loss}")
+    if node.settings.allow_acks_from_memory and not state.acks_from_memory:
+        _warn_of_notable_change(
+            "kafka_allow_acks_from_memory: brokers acknowledge records before they are on disk, so "
+            "a power cut can lose them"
+        )
     racks = {broker.settings.broker_rack for broker in here.brokers.values()} - {""}
     for line in _list_weaker_durability(current, node.settings, len(racks)):
         _warn_of_notable_change(line)
@@ -68,11 +72,6 @@ def _list_weaker_durability(
     current: Mapping[str, str], settings: KafkaSettings, racks: int
 ) -> list[str]:
     lines = []
-    if settings.allow_acks_from_memory and _GROUP_COMMIT in current:
-        lines.append(
-            "kafka_allow_acks_from_memory: brokers acknowledge records before they are on disk, so "
-            "a power cut can lose them"
-        )
     has_new_rack = settings.broker_rack != current.get(_RACK, "")
     if has_new_rack and racks >= _RACKS_WITHOUT_FLUSH and not settings.allow_acks_from_memory:
         lines.append(

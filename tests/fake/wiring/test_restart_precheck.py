@@ -89,12 +89,12 @@ def test_dry_run_points_out_a_weaker_durability(run):
     )  # fmt: skip
 
 
-@pytest.mark.parametrize("former", [{"strongbox.group.commit": "true"}, {}])
-def test_dry_run_points_out_when_acknowledgements_from_memory_begin(run, inventory, former):
+@pytest.mark.parametrize("is_weak", [False, True])
+def test_dry_run_points_out_when_acknowledgements_from_memory_begin(run, inventory, is_weak):
     inventory.everywhere(kafka_allow_acks_from_memory=True)
     broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
-    output = ended(run("--dry", broker=broker, retention=former), 0)
-    assert ("a power cut can lose them" in output) is bool(former)
+    output = ended(run("--dry", broker=broker | {"acks_from_memory": is_weak}), 0)
+    assert ("a power cut can lose them" in output) is not is_weak
 
 
 @pytest.mark.parametrize(("racks", "is_named"), [("abc", True), ("aab", False)])
