@@ -16,9 +16,9 @@ from strongbox.cli.common import inventory_option, load_cluster_for_cli
     help="Trust the CA directory as it is, in place of a trust anchor of which no copy is left.",
 )
 def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
-    """Accept manual changes, or convert an older CA directory.
+    """Accept manual changes, or create the trust anchor.
 
-    Run it after an upgrade of strongbox, after adding or removing an external root, after adding a
+    Run it when a message asks for it, after adding or removing an external root, after adding a
     CA to a listener's issuers, after removing a writer's key, and after a merge conflict in the
     trust anchor. It lists the changes to the anchor and asks for confirmation: whatever you confirm
     is trusted from then on. It never adds one of the cluster's own CAs to an anchor, and never

@@ -62,8 +62,8 @@ class HardeningSettings(RoleSettings):
     sudo_recordings_reviewed: bool = Field(
         default=False,
         description="Declares that the sudo I/O recordings which `strongbox run verify` cannot "
-        "search, such as those on a log server, hold no secrets from earlier releases. The check "
-        "is then reported as switched off for them instead of unknown.",
+        "search, such as those on a log server, hold no secrets. The check is then reported as "
+        "switched off for them instead of unknown.",
     )
     heap_dump: str = Field(
         default="",
