@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from strongbox.cli import main
 from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
 from strongbox.cli.reference_pages import escape_markdown, escape_table_cell
 from strongbox.operator_io.disk_cache import load_or_derive
@@ -85,7 +86,7 @@ def walk_command_contexts(
                 yield from walk_command_contexts(command.commands[inner], inner, context)
 
 
-def list_command_help(main: click.Command) -> list[HelpEntry]:
+def list_command_help() -> list[HelpEntry]:
     def describe_all() -> list[tuple[Any, ...]]:
         return [astuple(_make_help_entry(context)) for context in walk_command_contexts(main)]
 
@@ -141,6 +142,6 @@ def _render_chapter(entries: list[HelpEntry]) -> str:
     return "\n\n".join(part for entry in entries for part in _render_entry_section(entry)) + "\n"
 
 
-def render_commands_page(main: click.Command) -> str:
-    deploys, commands = map(_render_chapter, (list_deploy_help(), list_command_help(main)))
+def render_commands_page() -> str:
+    deploys, commands = map(_render_chapter, (list_deploy_help(), list_command_help()))
     return f"{_HEAD}{_DEPLOYS_HEAD}{deploys}\n## Commands\n\n{commands}"

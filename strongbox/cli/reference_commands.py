@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 import click
 lazy from rich.console import Console
 
-from strongbox.cli import command_reference, main, manual_search, reference_pages
+from strongbox.cli import command_reference, manual_search, reference_pages
 from strongbox.cli.command_group import CliError
 from strongbox.cli.common import build_table, json_option, print_json
 from strongbox.cli.setting_rows import list_setting_rows
@@ -87,11 +87,11 @@ def commands(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
       strongbox commands rollback
     """
     if markdown:
-        _print_markdown_page(lambda: command_reference.render_commands_page(main), words, as_json)
+        _print_markdown_page(command_reference.render_commands_page, words, as_json)
         return
     entries = [
         *command_reference.list_deploy_help(),
-        *command_reference.list_command_help(main)[1:],
+        *command_reference.list_command_help()[1:],
     ]
     matches = manual_search.filter_by_words(entries, words, lambda entry: entry.search_text)
     if not matches:

@@ -49,7 +49,7 @@ from tests.support.pki.tls import FastAge
 from tests.support.roles.audit.events import FILE as AUDIT_LOG
 
 HELPS = [
-    *(entry.name for entry in command_reference.list_command_help(main)[1:]),
+    *(entry.name for entry in command_reference.list_command_help()[1:]),
     *(f"strongbox run {name}" for name in list_packaged_deploys()),
 ]
 #: Their examples exclude each other, so each gets a folder of its own.

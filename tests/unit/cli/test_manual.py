@@ -23,7 +23,7 @@ from tests.support.cli.help import parse, run
 from tests.support.engine.settings import cluster
 
 PROJECT = Path(__file__).resolve().parents[3]
-COMMANDS = command_reference.list_command_help(main)
+COMMANDS = command_reference.list_command_help()
 # click keeps a command's first help option, which lacks -h if a test calls it without `main`.
 for _context in command_reference.walk_command_contexts(main):
     _context.command.get_help_option(_context)

@@ -24,7 +24,7 @@ def test_settings_page_matches_its_generator():
 
 def test_commands_page_matches_its_generator():
     page = (PROJECT / "docs" / "commands.md").read_text()
-    assert page == command_reference.render_commands_page(main), (
+    assert page == command_reference.render_commands_page(), (
         "strongbox commands --markdown >docs/commands.md"
     )
     for deploy in (PROJECT / "deploys").glob("*.py"):
