@@ -121,7 +121,7 @@ def test_requirement_has_the_wheels_digest_whatever_format_the_installer_recorde
 def test_documented_upgrade_commands_upgrade_the_package(tmp_path):
     """The upgrade starts from an installation with the fixed version 0.1.0 of early releases."""
     page = (PROJECT / "docs/upgrade-strongbox.md").read_text()
-    (commands,) = re.findall(r"```sh\n(.*?)```", page, re.S)
+    (commands,) = re.findall(r"```sh\n( *pip install .*?)```", page, re.S)
     repository, installed = Repository(tmp_path / "repository"), environment(tmp_path)
     repository.commit("0.1.0")
     installed.pip(repository.wheel())
