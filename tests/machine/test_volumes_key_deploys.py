@@ -108,6 +108,7 @@ def test_key_holder_is_overdue_until_try_keys_has_tested_their_keys(controller: 
         volume.keys.cluster, volume.keys.host, "/srv", Mock(header_confirm="", layout={"main": Mock(
             encryption="luks", device=volume.device)}), lambda: volume.custody, {}, "zookeeper",
         str(controller.inventory.parent / "records"),
+        trust_folder=str(controller.inventory.parent / "ca-trust" / volume.keys.cluster),
     )  # fmt: skip
     (holder,) = volume.custody.holders()
     assert [
@@ -118,10 +119,10 @@ def test_key_holder_is_overdue_until_try_keys_has_tested_their_keys(controller: 
     assert controller.header() == before
     assert find_overdue_drills(hosts, 30) == []
     long_ago = datetime.date(2020, 1, 1)
-    recovery_drill_log.record_drill_date(hosts.records_dir, [holder], volume.keys.name, long_ago)
+    recovery_drill_log.record_drill_date(hosts.trust_folder, [holder], volume.keys.name, long_ago)
     assert "since 2020-01-01" in find_overdue_drills(hosts, 30)[0]
     recovery_drill_log.record_drill_date(
-        hosts.records_dir, [holder], volume.keys.name, datetime.date(2099, 1, 1)
+        hosts.trust_folder, [holder], volume.keys.name, datetime.date(2099, 1, 1)
     )
     assert "2099-01-01, which is in the future" in find_overdue_drills(hosts, 30)[0]
     # The drill logs do not disturb the listing of key backups.
