@@ -12,13 +12,11 @@ from tests.support.cluster.fencing import (
     issue_bundle_to_revoke,
 )
 from tests.support.cluster.kraft_quorum import isolated
-from tests.support.cluster.lab_cluster import Cluster, lab_with
+from tests.support.cluster.lab_cluster import ACCESS, Cluster, lab_with
 from tests.support.cluster.run_results import failure_output
 from tests.support.execution.thorough import takes_long
 
 pytestmark = takes_long
-
-ACCESS = "deploys/access.py"
 
 
 def test_revoke_and_verify_fail_until_the_fenced_first_broker_has_the_deny_acls(

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from lab.state import NSPAWN
-from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
+from tests.support.cluster.lab_cluster import ACCESS, SITE, Cluster, lab_with
 from tests.support.cluster.run_results import failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
@@ -23,7 +23,7 @@ pytestmark = takes_long
 DRIVER = os.environ.get("STRONGBOX_LAB_DRIVER", NSPAWN)
 DEAD, ALIVE = "kafka1", "kafka2"
 SKIP = ("--data", f"skip_hosts={DEAD}")
-ACCESS, ROTATE = "deploys/access.py", "deploys/rotate_certs.py"
+ROTATE = "deploys/rotate_certs.py"
 RENEW_ALL = ("--data", "rotate=leaf", "--data", "rotate_again_after_minutes=0")
 PUBLIC_KEYS = """for file in $(grep -rl 'PRIVATE KEY' /srv/strongbox/*/tls); do
     openssl pkey -in $file -pubout | sha256sum; done"""

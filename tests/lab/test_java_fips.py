@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.clients.lab_clients import exchange
 from tests.support.clients.tls_connections import ALL
-from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
+from tests.support.cluster.lab_cluster import ACCESS, SITE, Cluster, lab_with
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -67,6 +67,7 @@ def cluster(ready, tmp_path_factory):
         kafka_users={"billing": {"sha512_file": str(password)}},
     )
     deploy(cluster, SITE)
+    deploy(cluster, ACCESS)
     issue(cluster, "admin", "--operator")
     yield cluster
     cluster.down()

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from bench.hosts import packages
-from tests.support.cluster.lab_cluster import Cluster
+from tests.support.cluster.lab_cluster import ACCESS, Cluster
 from tests.support.cluster.run_results import changed, failure_output
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
@@ -191,6 +191,7 @@ def test_cluster_is_installed_and_passes_verification(redhat: tuple[Cluster, lis
     assert missing in refused.stderr
     cluster.site(*common)
     assert changed(cluster.site(*common)) == {}
+    run(redhat, ACCESS, "-y")
     # sudo must find kafka-cli in RHEL's secure_path.
     cluster.ssh(HOST, "kafka-cli topics --create --topic plain && "
                       "seq 9 | kafka-cli console-producer --topic plain")  # fmt: skip

@@ -6,11 +6,10 @@ import json
 import sys
 from pathlib import Path
 
-from tests.support.cluster.lab_cluster import Cluster, lab_with
+from tests.support.cluster.lab_cluster import ACCESS, Cluster, lab_with
 from tests.support.cluster.run_results import nothing_lost
 from tests.support.execution.speed import until
 
-ACCESS = "deploys/access.py"
 DECLARED = {
     "access_topics": {"declared": {"partitions": 2}},
     "access_acls": {

@@ -15,7 +15,7 @@ from strongbox.engine.facts import MissingPrerequisites
 from strongbox.roles.volumes.boot import files
 from strongbox.system.distros import DEBIAN
 from tests.support.cluster import outage
-from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster
+from tests.support.cluster.lab_cluster import ACCESS, INVENTORY, SITE, Cluster
 from tests.support.cluster.run_results import nothing_lost
 from tests.support.disks import dracut, substitution
 from tests.support.disks.boot_unlock import ACTIVE, BOOT, HOST, Booting, provisioned
@@ -58,6 +58,7 @@ def test_hosts_reboot_one_at_a_time_and_unlock_themselves_without_message_loss(
 def test_verification_passes_on_debian_13(booting: Booting) -> None:
     releases = booting.cluster.everywhere(". /etc/os-release; echo $VERSION_ID")
     assert set(releases.values()) == {"13\n"}
+    booting.works(ACCESS, BOOT)
     result = booting.deploy(VERIFY, BOOT, "--json")
     assert_passed(json.loads(result.stdout), result)
 

@@ -31,7 +31,7 @@ from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import THOROUGH
 
 INVENTORY = "inventories/lab.py"
-SITE = "deploys/site.py"
+SITE, ACCESS = "deploys/site.py", "deploys/access.py"
 _WITH = """\
 import runpy
 _lab = runpy.run_path({lab!r})

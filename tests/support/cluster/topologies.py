@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 import pytest
 
 from lab.state import Lab
-from tests.support.cluster.lab_cluster import Cluster
+from tests.support.cluster.lab_cluster import ACCESS, Cluster
 from tests.support.execution.thorough import takes_long
 
 # The topologies of the fixture `cluster`. A test that names none gets KRAFT.
@@ -52,6 +52,8 @@ def provisioned(lab: Lab, ready: subprocess.Popen[str], *options: str) -> Iterat
     made = Cluster(lab, ready=ready)
     made.up(*options)  # `ready` encrypts the CA keys without scrypt's second of work for each
     result = made.python("-m", "lab", "run", "--no-verify", "--messages", "100", *options)
+    assert result.returncode == 0, (result.stdout + result.stderr)[-6000:]
+    result = made.pyinfra("-y", deploy=ACCESS)  # or verification reports the declared ACLs
     assert result.returncode == 0, (result.stdout + result.stderr)[-6000:]
     made.info = json.loads(made.tool("info", "--json"))
     yield made
