@@ -22,7 +22,8 @@ from tests.support.local.frameworks import LIBRARY, run_for_output
 pytestmark = takes_long
 PROGRAMS = PROJECT / "tests/data/fips"
 MODULES = {"bouncy-castle": "BCFIPS", "nss": "SunPKCS11-NSS-FIPS"}
-MAVEN = ("mvn", "-q", "-B", "--strict-checksums")
+# The enforcer would refuse the hosts' Java, which is first in the tests' PATH.
+MAVEN = ("mvn", "-q", "-B", "--strict-checksums", "-Denforcer.skip")
 PYTHON = (sys.executable, "-m", "strongbox_messages")
 AWS = {
     "AWS_ACCESS_KEY_ID": "x",
