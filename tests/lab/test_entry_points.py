@@ -13,13 +13,14 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from lab import network
+from lab import lifecycle, network
+from lab.consoles import format_fingerprint_option
 from lab.state import USER
 from tests.fake.conftest import ended
-from tests.support.cluster.host_proofs import remember_consoles
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import changed
 from tests.support.cluster.topologies import lab_beside
+from tests.support.execution.approval import run_approving
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.manual import entry_point_project as page
@@ -232,7 +233,7 @@ def test_users_own_pyinfra_operations_behave_as_without_strongbox(project):
 def test_certificate_and_volume_key_rotations_do_not_restart_kafka(project):
     pid, old_key, served = project.pid(), project.recovery_key(), project.served()
     assert project.opens(old_key)
-    ended(project.pyinfra("deploys/rotate_volume_keys.py", "-y"), 0)
+    ended(run_approving(project.pyinfra, "deploys/rotate_volume_keys.py", "-y"), 0)
     assert project.opens(project.recovery_key()) and not project.opens(old_key)
     ended(project.pyinfra("deploys/rotate_certs.py", "-y"), 0, "make it reload them")
     assert project.ssh(f"openssl x509 -in {TLS}/client.pem") != served
@@ -242,12 +243,16 @@ def test_certificate_and_volume_key_rotations_do_not_restart_kafka(project):
 def test_after_a_reboot_kafka_waits_for_the_unlock(project):
     project.cluster.tool("reboot", HOST)
     ended(project.pyinfra("deploys/unlock.py", "-y"), 1, "says that it is locked")
-    remember_consoles(project.cluster.lab, project.folder)
+    lab = project.cluster.lab
+    (host,) = lab.hosts()
+    fingerprint = format_fingerprint_option({page.HOST: lifecycle.driver(lab).console(host)})
     assert project.ssh("systemctl start kafka; systemctl is-active kafka || :") == "inactive"
     for deploy in (SITE, "deploys/rotate_certs.py"):
-        ended(project.pyinfra(deploy, "-y"), 1, "unlock_volumes() in a run of its own")
+        ended(
+            project.pyinfra(deploy, "-y", *fingerprint), 1, "unlock_volumes() in a run of its own"
+        )
     assert project.ssh("ls /srv/strongbox") == ""
-    ended(project.pyinfra("deploys/unlock.py", "-y"), 0)
+    ended(project.pyinfra("deploys/unlock.py", "-y", *fingerprint), 0)
     assert project.served() == project.ssh(f"openssl x509 -in {TLS}/client.pem")
     ended(project.pyinfra(VERIFY, "-y"), 0, "passed host.core-pattern")
 
