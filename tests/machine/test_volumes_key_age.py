@@ -88,7 +88,7 @@ def test_keyslot_keys_are_rotated_only_when_due(controller):
     for kind, purpose in (("machine", Purpose.VOLUME), ("recovery", Purpose.RECOVERY)):
         backdate(controller, kind)
         old = {it: volume.key(it) for it in Purpose}
-        controller.pyinfra(*rotation(outcome(controller, kind)).split()[2:])
+        run_printed(controller, rotation(outcome(controller, kind)))
         assert outcome(controller, kind).outcome is CheckOutcome.HOLDS
         assert [it for it in Purpose if not opens(volume.device, old[it])] == [purpose]
     before = controller.header()
@@ -110,8 +110,8 @@ def test_volume_key_age_is_tracked_through_reencryption_and_header_restore(contr
     assert keys(controller) == old
 
     # Without device-mapper, the printed command stops here, so the test re-encrypts offline.
-    command = rotation(outcome(controller, "volume")).split()[2:]
-    assert f"{VOLUME} is not open" in controller.pyinfra(*command, status=1)
+    command = rotation(outcome(controller, "volume"))
+    assert f"{VOLUME} is not open" in run_printed(controller, command, status=1)
     list(Reencryption(volume.make_executor(), offline=True).run_to_completion())
     assert outcome(controller, "volume").outcome is CheckOutcome.HOLDS
     new = keys(controller)
@@ -157,12 +157,16 @@ def commands_in(steps):
     return re.findall(r"`(.*?)`", steps)
 
 
-def run_printed(controller, command):
+def run_printed(controller, command, status=0):
     program, *words = command.replace("INVENTORY", str(controller.inventory)).split()
     if words[0] == "run":  # the test's folder has no config.py
-        options = " ".join(words[2:]).replace("--volumes-rotate ", "--data volumes_rotate=")
-        return controller.pyinfra(f"deploys/{words[1].replace('-', '_')}.py", *options.split())
-    return ended(forked_run(controller.ready, controller.inventory.parent, [program, *words]), 0)
+        deploy, *options = words[1:]
+        data = []
+        for flag, value in zip(options[::2], options[1::2], strict=True):
+            data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
+        return controller.pyinfra(f"deploys/{deploy.replace('-', '_')}.py", *data, status=status)
+    result = forked_run(controller.ready, controller.inventory.parent, [program, *words])
+    return ended(result, status)
 
 
 def assert_only_the_declared_custody_is_needed(controller):
