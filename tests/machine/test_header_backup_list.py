@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shlex
 import shutil
 import sys
 from dataclasses import replace
@@ -343,6 +342,6 @@ def test_keys_of_an_unreadable_disk_are_deleted_only_with_the_printed_command(co
     controller.inventory.write_text(inventory + declared)
     assert "is for one run" in controller.pyinfra(ERASE, *serial, status=1)
     controller.inventory.write_text(inventory)
-    options = shlex.split(re.search(r"delete them and its pin: .*volumes\.py (.*)", output)[1])
-    assert "its key backups are deleted" in controller.pyinfra(ERASE, *options)
+    command = re.search(r"delete them and its pin: (.*)", output)[1]
+    assert "its key backups are deleted" in controller.run_printed(command)
     assert [*stored(volume)] == [pin_file(volume)]

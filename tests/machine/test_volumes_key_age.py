@@ -20,7 +20,6 @@ from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entrie
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose
-from tests.fake.conftest import ended, forked_run
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services.custody import bao as bao
 from tests.support.key_services.custody import kmip_settings
@@ -88,7 +87,7 @@ def test_keyslot_keys_are_rotated_only_when_due(controller):
     for kind, purpose in (("machine", Purpose.VOLUME), ("recovery", Purpose.RECOVERY)):
         backdate(controller, kind)
         old = {it: volume.key(it) for it in Purpose}
-        run_printed(controller, rotation(outcome(controller, kind)))
+        controller.run_printed(rotation(outcome(controller, kind)))
         assert outcome(controller, kind).outcome is CheckOutcome.HOLDS
         assert [it for it in Purpose if not opens(volume.device, old[it])] == [purpose]
     before = controller.header()
@@ -111,7 +110,7 @@ def test_volume_key_age_is_tracked_through_reencryption_and_header_restore(contr
 
     # Without device-mapper, the printed command stops here, so the test re-encrypts offline.
     command = rotation(outcome(controller, "volume"))
-    assert f"{VOLUME} is not open" in run_printed(controller, command, status=1)
+    assert f"{VOLUME} is not open" in controller.run_printed(command, status=1)
     list(Reencryption(volume.make_executor(), offline=True).run_to_completion())
     assert outcome(controller, "volume").outcome is CheckOutcome.HOLDS
     new = keys(controller)
@@ -157,18 +156,6 @@ def commands_in(steps):
     return re.findall(r"`(.*?)`", steps)
 
 
-def run_printed(controller, command, status=0):
-    program, *words = command.replace("INVENTORY", str(controller.inventory)).split()
-    if words[0] == "run":  # the test's folder has no config.py
-        deploy, *options = words[1:]
-        data = []
-        for flag, value in zip(options[::2], options[1::2], strict=True):
-            data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
-        return controller.pyinfra(f"deploys/{deploy.replace('-', '_')}.py", *data, status=status)
-    result = forked_run(controller.ready, controller.inventory.parent, [program, *words])
-    return ended(result, status)
-
-
 def assert_only_the_declared_custody_is_needed(controller):
     settings = custody_of(controller)
     custody = settings.create_key_wrapper()
@@ -191,11 +178,11 @@ def test_overdue_age_recipient_is_replaced_by_the_printed_commands(controller, t
     controller.pyinfra(controller.complete)
     create, rotate = commands_in(rotation(wrapping(controller)))
     file = tmp_path / "new.age"
-    new = re.search(r"age1\w+", run_printed(controller, create.replace("FILE", str(file))))[0]
+    new = re.search(r"age1\w+", controller.run_printed(create.replace("FILE", str(file))))[0]
     declare(controller, custody_recipients=[new], evidence_key_dates={new: str(today_utc())})
     with (tmp_path / "age").open("a") as both:
         both.write(file.read_text())
-    run_printed(controller, rotate)
+    controller.run_printed(rotate)
     declare(controller, custody_identity_file=str(file))
     assert_only_the_declared_custody_is_needed(controller)
 
@@ -210,14 +197,14 @@ def test_overdue_kmip_key_is_replaced_by_the_printed_commands(controller, platfo
     commands = commands_in(rotation(wrapping(controller)))
     declare(controller, custody_kmip_key=platform.create("next"), custody_kmip_old_keys=["volumes"])
     for command in commands:
-        run_printed(controller, command)
+        controller.run_printed(command)
     declare(controller, custody_kmip_old_keys=None)
     assert_only_the_declared_custody_is_needed(controller)
 
 
 def test_keys_move_from_vault_to_age_by_the_steps_of_the_manual(controller, bao):
     def move():
-        run_printed(controller, "strongbox custody rewrap -i INVENTORY")
+        controller.run_printed("strongbox custody rewrap -i INVENTORY")
         controller.pyinfra("deploys/rotate_volume_keys.py")
 
     recipients = settings_of(controller)["custody_recipients"]
@@ -272,7 +259,7 @@ def test_verify_reports_an_overdue_recovery_key_and_the_cbom_reflects_its_rotati
         declare(controller, zookeeper_client_port=target.port)
         ((finding,),), before = verified(AES_256)
         assert finding.startswith(f"recovery key of main was created on {LONG_AGO}")
-        run_printed(controller, finding.partition("Rotate it: ")[2])
+        controller.run_printed(finding.partition("Rotate it: ")[2])
         old, after = verified(AES_256, AES_128)
     assert old == []
     changed = {ref for ref in {*before, *after} if before.get(ref) != after.get(ref)}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,7 +14,7 @@ from strongbox.custody.age import AgeCustody
 from strongbox.custody.age_identity import create_age_identity
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
-from tests.fake.conftest import forked_run
+from tests.fake.conftest import ended, forked_run
 from tests.support.local.disks import CHEAP_ARGON2, MakeDisk, etc_of
 from tests.support.local.local_keys import LocalVolume, formatted, local
 
@@ -61,6 +62,18 @@ class Controller:
         output = done.stdout + done.stderr
         assert done.returncode == status, output
         return output
+
+    def run_printed(self, command: str, status: int = 0) -> str:
+        """Run a strongbox command as a message has printed it."""
+        words = shlex.split(command.replace("INVENTORY", str(self.inventory)))
+        if words[1] != "run":
+            return ended(forked_run(self.ready, self.inventory.parent, words), status)
+        # `strongbox run` needs a config.py, which this folder lacks.
+        deploy, *options = words[2:]
+        data = []
+        for flag, value in zip(options[::2], options[1::2], strict=True):
+            data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
+        return self.pyinfra(f"deploys/{deploy.replace('-', '_')}.py", *data, status=status)
 
     def header(self) -> object:
         return fetch_luks_header(local, self.volume.keys)
