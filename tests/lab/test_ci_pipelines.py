@@ -83,11 +83,13 @@ def team(tmp_path_factory, request):
 
 
 def test_the_first_job_installs_the_pinned_packages_and_validates(team):
+    team.ci.variables = {}
     assert "the declaration is valid" in team.ci.run("github", "validate")
     programs = team.ci.clone / ".venv/bin"
     assert (programs / "strongbox").exists()
     # The lab's network reaches no package index, so this becomes the runner's installation.
     team.ci.runner = {"PATH": f"{programs}:/usr/sbin:/usr/bin:/bin"}
+    team.ci.variables = {"STRONGBOX_INSTALLED": "1"}
 
 
 def test_github_jobs_build_a_cluster_with_luks_and_push_its_key_backups(team):
