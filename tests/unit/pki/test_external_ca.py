@@ -489,9 +489,10 @@ def test_working_keystore_is_never_replaced_by_a_broken_one(what):
 
 def test_application_bundles_trust_the_external_root_and_operator_bundles_do_not(tmp_path):
     authorities, keyring = make_cluster()
-    (tmp_path / "external").mkdir()
-    (tmp_path / "external" / "trusted.pem").write_bytes(pem(ROOT.root))
-    authorities = with_anchor(authorities, tmp_path)
+    folder = tmp_path / "ca/payments"
+    (folder / "external").mkdir(parents=True)
+    (folder / "external/trusted.pem").write_bytes(pem(ROOT.root))
+    authorities = with_anchor(authorities, folder)
     for operator in (False, True):
         made = client_bundle.create_bundle(
             tmp_path / "clients",
@@ -501,7 +502,7 @@ def test_application_bundles_trust_the_external_root_and_operator_bundles_do_not
         trusted = keystores.parse_pem_certificates((made.folder / "truststore.pem").read_bytes())
         assert (ROOT.root in trusted) is not operator
     on_record = {
-        item.name: item.trusts for item in issued_client_certs.load_issued_cert_records(tmp_path)
+        item.name: item.trusts for item in issued_client_certs.load_issued_cert_records(folder)
     }
     assert ROOT.root in on_record["aFalse"]
 

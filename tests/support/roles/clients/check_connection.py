@@ -22,7 +22,7 @@ def cluster():
 
 def made(cluster, parent, port=1, at=NOW):
     authorities, keyring = cluster
-    issuer = ClientCertIssuer(with_anchor(authorities, parent), keyring, YEAR, at)
+    issuer = ClientCertIssuer(with_anchor(authorities, parent / "ca/payments"), keyring, YEAR, at)
     servers = [f"localhost:{port}"]
     return create_bundle(
         parent / "clients", BundleClient("orders"), issuer, bootstrap=servers

@@ -31,7 +31,7 @@ def provider(tmp_path):
 def made(cluster, provider, parent, **bearer):
     """Create a bundle for a broker that does not exist."""
     authorities, keyring = cluster
-    issuer = ClientCertIssuer(with_anchor(authorities, parent), keyring, YEAR, NOW)
+    issuer = ClientCertIssuer(with_anchor(authorities, parent / "ca/payments"), keyring, YEAR, NOW)
     login = OAuthClientConfig(
         **{
             "issuer": provider.issuer, "endpoint": f"{provider.issuer}/token", "claim": "azp",

@@ -44,7 +44,7 @@ AUTHORITIES, KEYRING = make_cluster(NOW)
 @pytest.fixture(autouse=True)
 def folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
     """The folder with the list of issued certificates."""
-    here = with_anchor(AUTHORITIES, tmp_path_factory.mktemp("ca"))
+    here = with_anchor(AUTHORITIES, tmp_path_factory.mktemp("folder") / "ca/payments")
     monkeypatch.setattr(f"{__name__}.AUTHORITIES", here)
 
 

@@ -48,7 +48,7 @@ def declared(**changes):
 def issued(cluster, parent, listener, name="billing", renew=False):
     """Return the bundle that `strongbox clients` writes, for a broker that does not exist."""
     authorities, keyring = cluster
-    issuer = ClientCertIssuer(with_anchor(authorities, parent), keyring, YEAR, NOW)
+    issuer = ClientCertIssuer(with_anchor(authorities, parent / "ca/payments"), keyring, YEAR, NOW)
     login = build_oauth_client_config(
         load(kafka_listeners={"STAFF": listener}).client_listeners[1], name
     )
