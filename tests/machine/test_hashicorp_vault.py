@@ -14,16 +14,16 @@ from tests.support.execution.thorough import takes_long
 PACKAGE = "vault=2.0"  # the version in docs/support-matrix.md
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 FILES = (
-    "compliance/test_key_age",
-    "custody/test_cli",
-    "custody/test_contract",
+    "cli/test_custody",
+    "compliance/test_cryptoperiods",
+    "custody/test_protocol",
     "custody/test_vault",
     "custody/test_vault_connection",
-    "roles/messages/test_policy",
-    "roles/tls/test_ca_keys",
-    "roles/tls/test_ca_keys_check",
-    "roles/tls/test_external_signer",
-    "roles/volumes/test_key_service",
+    "pki/test_external_csr_signer",
+    "pki/test_key_services",
+    "roles/messages/test_kms_vault_policies",
+    "roles/tls/test_ca_key_storage_check",
+    "roles/volumes/test_unlock_key_server",
 )
 SUITES = {
     "toolkit": (".", (*PYTEST, *(f"tests/unit/{name}.py" for name in FILES))),
