@@ -25,7 +25,6 @@ from confluent_kafka.admin import AdminClient
 from lab.dist.__main__ import KAFKA_4
 from lab.state import PROJECT
 from strongbox.custody.age_identity import create_age_identity
-from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.wiring.access import desired_access_state
 from tests.fake.conftest import ended, forked_run
@@ -150,12 +149,10 @@ def test_recipe_registers_a_schema_and_leaves_only_ciphertext_on_the_broker(
         kafka.start_controller()
         broker = kafka.start_broker(1, {}, properties=ONE_BROKER, client_port=client)
         until(broker.is_started, "the broker")
-        admin = kafka.client_config(broker, "INTERNAL", "ssl")
-        stores = admin["ssl.key.location"], admin["ssl.ca.location"]
         declared = {}
         exec(declaration, {}, declared)
         settings = {key: it for key, it in declared.items() if not key.startswith("_")}
-        connection = ServerConnection((admin["bootstrap.servers"],), *stores)
+        connection = kafka.connect_as_broker(broker)
         call_locally(make_access_change_call(connection, desired_access_state(cluster(**settings))))
 
         local = {"http.host": "127.0.0.1", "http.port": http, "management.port": management}

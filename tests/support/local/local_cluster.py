@@ -223,15 +223,15 @@ class LocalCluster(ExitStack):
         """Have the brokers refuse plaintext in just these topics, and wait until that one does."""
         rules = frozenset(build_encryption_rule(name, name, "") for name in names)
         desired = DesiredAccess(acls=rules, has_all_encryption_rules=True)
-        reconcile_access(self._connect_as_broker(broker), desired)
+        reconcile_access(self.connect_as_broker(broker), desired)
 
     def reassign(self, broker: LocalBroker, topic: str, replicas: Sequence[int]) -> None:
         """Start to move a topic's first partition."""
         goal = {move_plan.TopicPartition(topic, 0): replicas}
         move = partial(admin_client.alter_reassignments, goal=goal)
-        query_any_server(self._connect_as_broker(broker), move)
+        query_any_server(self.connect_as_broker(broker), move)
 
-    def _connect_as_broker(self, broker: LocalBroker) -> ServerConnection:
+    def connect_as_broker(self, broker: LocalBroker) -> ServerConnection:
         store = build_store_paths(str(broker.folder / "internal"), StoreType.PEM)
         server = f"{NAME}:{broker.ports['INTERNAL']}"
         return ServerConnection((server,), store.keystore, store.truststore)
