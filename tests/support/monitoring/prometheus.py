@@ -17,7 +17,7 @@ import yaml
 
 from lab import network
 from strongbox.roles.metrics import monitoring_config
-from tests.support.cluster.lab_cluster import INVENTORY, Cluster
+from tests.support.cluster.lab_cluster import ACCESS, INVENTORY, Cluster
 from tests.support.execution.speed import until
 
 TEMPLATES = Path(monitoring_config.__file__).parent / "templates"
@@ -64,6 +64,7 @@ class Prometheus:
         subprocess.run(load, check=True, stdout=subprocess.DEVNULL)
         read = ("--from-beginning", "--max-messages", "5", "--group", "watchers")
         self.cluster.kafka("console-consumer", "--topic", "watched", *read)
+        self.cluster.pyinfra("-y", deploy=ACCESS)  # the load's ACLs would be a finding
         self.cluster.pyinfra(deploy="deploys/verify.py")
         panels = yaml.safe_load((TEMPLATES / "dashboard.yaml").read_text())
         waiting = {title: query.replace("$cluster", "lab") for title, _, _, query in panels}
