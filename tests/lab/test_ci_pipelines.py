@@ -131,7 +131,7 @@ def test_acl_that_is_added_after_the_plan_stops_the_deploy(team):
     assert "- early: Read topic orders (destructive)" in ci.run("gitlab", "plan")
     cluster.kafka("acls", *grant, "User:late")
     refusal = ci.run("gitlab", "deploy", status=1).partition("stopped: ")[2]
-    assert "- late: Read topic orders" in refusal and "start the pipeline's job plan" in refusal
+    assert "- late: Read topic orders" in refusal and "not the approved ones" in refusal
     listed = cluster.kafka("acls", "--list")
     assert "User:early" in listed and "User:late" in listed
     ci.run("github", "deploy", approval=ci.run("github", "plan").split()[-1])

@@ -258,7 +258,7 @@ def test_older_backup_is_listed_by_a_run_or_restored_with_the_printed_command(co
     write_start(volume.device, snapshot)
     shutil.rmtree(etc_of(volume.device))
     (deploy := tmp_path / "update.py").write_text(_UPDATE_HEADERS)
-    refusal = controller.pyinfra(deploy, status=1)
+    refusal = controller.pyinfra(deploy, "--data", "volumes_snapshot_confirm=payments", status=1)
     assert f"is not listed in {anchor}" in refusal and not opens(volume.device, current)
     flags = re.search(r"To confirm: strongbox run unlock .*?(--volumes.*)", refusal)[1].split()
     options = [
@@ -267,7 +267,8 @@ def test_older_backup_is_listed_by_a_run_or_restored_with_the_printed_command(co
     ]
     assert "--volumes-reencrypt-confirm" in controller.pyinfra(deploy, *options)
     assert opens(volume.device, current)
-    controller.pyinfra(controller.complete)
+    token = re.search(r"common_approve=\w+", controller.pyinfra(controller.complete, status=1))[0]
+    controller.pyinfra(controller.complete, "--data", token)
     assert not opens(volume.device, current)
 
 

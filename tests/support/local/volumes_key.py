@@ -72,7 +72,10 @@ class Controller:
         deploy, *options = words[2:]
         data = []
         for flag, value in zip(options[::2], options[1::2], strict=True):
-            data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
+            if flag == "--data":
+                data += [flag, value]
+            elif flag != "-i":
+                data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
         return self.pyinfra(f"deploys/{deploy.replace('-', '_')}.py", *data, status=status)
 
     def header(self) -> object:
