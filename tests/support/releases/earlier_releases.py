@@ -13,8 +13,8 @@ def extract_release(commit, tree):
     extract = ["tar", "-x", "-C", tree, "--anchored", "--exclude", "lab"]
     subprocess.run(extract, input=archive.stdout, check=True)
     (tree / "lab").symlink_to(PROJECT / "lab")
-    settings = tree / "group_data/lab.py"
-    settings.write_text(settings.read_text().replace("_lab.authority_dir", "_lab.ca_dir"))
+    for settings in tree.glob("group_data/*.py"):
+        settings.write_text(settings.read_text().replace("_lab.authority_dir", "_lab.ca_dir"))
     return tree
 
 
