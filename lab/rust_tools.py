@@ -59,5 +59,6 @@ def _compile(work: Path) -> Path:
     with tarfile.open(work / "programs.tar", "w") as archive:
         for name in ("sudo", "visudo", "coreutils"):
             archive.add(work / "bin" / name, name)
-        archive.add(next(work.glob("release/deps/libstdbuf*.so")), "libstdbuf.so")
+        # Its folder depends on the version of Cargo.
+        archive.add(next(work.glob("release/**/libstdbuf*.so")), "libstdbuf.so")
     return work / "programs.tar"
