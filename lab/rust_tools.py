@@ -59,6 +59,7 @@ def _compile(work: Path) -> Path:
     with tarfile.open(work / "programs.tar", "w") as archive:
         for name in ("sudo", "visudo", "coreutils"):
             archive.add(work / "bin" / name, name)
-        # Its folder depends on the version of Cargo.
-        archive.add(next(work.glob("release/**/libstdbuf*.so")), "libstdbuf.so")
+        # Its folder depends on the version of Cargo, and the build also leaves an empty one.
+        libraries = work.glob("release/**/libstdbuf*.so")
+        archive.add(max(libraries, key=lambda it: it.stat().st_size), "libstdbuf.so")
     return work / "programs.tar"
