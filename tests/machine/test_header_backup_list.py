@@ -27,7 +27,7 @@ from tests.support.execution.thorough import takes_long
 from tests.support.key_services import custody as custody_support
 from tests.support.local.disks import MIB, etc_of
 from tests.support.local.local_keys import PBKDF2, cryptsetup, formatted, opens
-from tests.support.local.volumes_key import VOLUME
+from tests.support.local.volumes_key import VOLUME, convert_to_data
 from tests.support.local.volumes_key import controller as controller
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
@@ -261,11 +261,7 @@ def test_older_backup_is_listed_by_a_run_or_restored_with_the_printed_command(co
     refusal = controller.pyinfra(deploy, "--data", "volumes_snapshot_confirm=payments", status=1)
     assert f"is not listed in {anchor}" in refusal and not opens(volume.device, current)
     flags = re.search(r"To confirm: strongbox run unlock .*?(--volumes.*)", refusal)[1].split()
-    options = [
-        f"--data={flag[2:].replace('-', '_')}={value}"
-        for flag, value in zip(flags[::2], flags[1::2], strict=True)
-    ]
-    assert "--volumes-reencrypt-confirm" in controller.pyinfra(deploy, *options)
+    assert "--volumes-reencrypt-confirm" in controller.pyinfra(deploy, *convert_to_data(flags))
     assert opens(volume.device, current)
     token = re.search(r"common_approve=\w+", controller.pyinfra(controller.complete, status=1))[0]
     controller.pyinfra(controller.complete, "--data", token)

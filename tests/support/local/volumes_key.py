@@ -44,6 +44,17 @@ exec "${@//\\/etc\\/strongbox/$etc}" < <(exec sed -u "${edits[@]}" 2>/dev/null)
 """.replace("CHEAP_ARGON2", CHEAP_ARGON2)
 
 
+def convert_to_data(options: list[str]) -> list[str]:
+    """Return pyinfra's form of the options of `strongbox run`, without the inventory."""
+    data = []
+    for flag, value in zip(options[::2], options[1::2], strict=True):
+        if flag == "--data":
+            data += [flag, value]
+        elif flag != "-i":
+            data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
+    return data
+
+
 @dataclass
 class Controller:
     inventory: Path
@@ -70,13 +81,8 @@ class Controller:
             return ended(forked_run(self.ready, self.inventory.parent, words), status)
         # `strongbox run` needs a config.py, which this folder lacks.
         deploy, *options = words[2:]
-        data = []
-        for flag, value in zip(options[::2], options[1::2], strict=True):
-            if flag == "--data":
-                data += [flag, value]
-            elif flag != "-i":
-                data += ["--data", f"{flag[2:].replace('-', '_')}={value}"]
-        return self.pyinfra(f"deploys/{deploy.replace('-', '_')}.py", *data, status=status)
+        file = f"deploys/{deploy.replace('-', '_')}.py"
+        return self.pyinfra(file, *convert_to_data(options), status=status)
 
     def header(self) -> object:
         return fetch_luks_header(local, self.volume.keys)

@@ -64,7 +64,8 @@ class Prometheus:
         subprocess.run(load, check=True, stdout=subprocess.DEVNULL)
         read = ("--from-beginning", "--max-messages", "5", "--group", "watchers")
         self.cluster.kafka("console-consumer", "--topic", "watched", *read)
-        self.cluster.pyinfra("-y", deploy=ACCESS)  # the load's ACLs would be a finding
+        result = self.cluster.pyinfra("-y", deploy=ACCESS)  # the load's ACLs would be a finding
+        assert result.returncode == 0, result.stderr
         self.cluster.pyinfra(deploy="deploys/verify.py")
         panels = yaml.safe_load((TEMPLATES / "dashboard.yaml").read_text())
         waiting = {title: query.replace("$cluster", "lab") for title, _, _, query in panels}
