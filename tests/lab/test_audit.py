@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.clients.scram_passwords import set_password_by_hand
-from tests.support.cluster.lab_cluster import Cluster
+from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import _RECORDS, assert_none, secrets
@@ -39,7 +39,7 @@ def test_replaced_audit_log_is_a_finding_until_the_printed_reset_is_run(cluster:
     for _ in range(2):
         finding = answers(verify(cluster)[0], "finding")[chain][-1]
     (command,) = re.findall("`(.*)`", finding)
-    result = cluster.python("-m", *shlex.split(command))
+    result = cluster.python("-m", *shlex.split(command), "-i", INVENTORY)  # a report names none
     assert "audit checkpoints of kafka1 reset" in result.stdout, result.stderr[-3000:]
     assert chain in answers(verify(cluster)[0], "holds")
 
