@@ -211,11 +211,7 @@ def had_locked_volume_at_planning(name: str, hosts: Hosts) -> bool:
 def has_volume_with_data(name: str, hosts: Hosts) -> bool:
     """Return whether the named host had a volume that is set up when the run was planned."""
     return any(
-        isinstance(volume_plan, list)
-        and (
-            plan.needs_unlocking(volume_plan)
-            or all(step.action is VolumeAction.AUTHENTICATE for step in volume_plan)
-        )
+        isinstance(volume_plan, list) and plan.is_existing_volume(volume_plan)
         for volume_plan in _get_cached_volume_plans(name, hosts).values()
     )
 

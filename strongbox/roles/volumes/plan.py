@@ -297,6 +297,12 @@ def is_new_volume_setup(steps: Sequence[VolumeStep]) -> bool:
     return first_mount in steps or any(step.action in setup for step in steps)
 
 
+def is_existing_volume(steps: Sequence[VolumeStep]) -> bool:
+    """Return whether the planned actions are for a volume that is known to be set up."""
+    is_unknown = any(step.action is VolumeAction.LOOK for step in steps)
+    return not (is_unknown or is_new_volume_setup(steps))
+
+
 def needs_unlocking(steps: Sequence[VolumeStep]) -> bool:
     """Return whether the steps open or mount an existing volume, whose data is therefore
     inaccessible now.

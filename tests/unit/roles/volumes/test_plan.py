@@ -23,6 +23,7 @@ from strongbox.roles.volumes.plan import (
     VolumeStep,
     VolumeStepReason,
     choose_dm_crypt_flags,
+    is_existing_volume,
     is_new_volume_setup,
     list_desired_volumes,
     make_unfinished_volume_label,
@@ -924,3 +925,20 @@ def test_pin_of_a_former_luks_volume_does_not_block_an_empty_ebs_volume():
 def test_disk_of_the_file_systems_smallest_size_is_formatted():
     volume = replace(VOLUME, settings=Volume(device=DEVICE, min_gib=0.1, max_gib=1))
     assert steps(replace(EMPTY, size=SMALLEST["xfs"]), "", volume) == steps(EMPTY)
+
+
+@pytest.mark.parametrize(
+    ("steps", "exists"),
+    [
+        ([], True),
+        ([(VolumeAction.PIN, VolumeStepReason.UNPINNED)], True),
+        ([(VolumeAction.REPAIR, VolumeStepReason.TORN)], True),
+        ([(VolumeAction.REMOUNT, VolumeStepReason.OPTIONS)], True),
+        ([(VolumeAction.MOUNT, VolumeStepReason.CLOSED)], True),
+        ([(VolumeAction.MOUNT, VolumeStepReason.INTERRUPTED)], False),
+        ([(VolumeAction.FORMAT, VolumeStepReason.EMPTY)], False),
+        ([(VolumeAction.LOOK, VolumeStepReason.NO_PYTHON)], False),
+    ],
+)
+def test_volume_that_only_needs_upkeep_counts_as_existing(steps, exists):
+    assert is_existing_volume([VolumeStep(*step) for step in steps]) is exists
