@@ -328,7 +328,7 @@ def remove_service(here: HostContext, service: DepartedService) -> Commands:
                 "may still be a voter: run again once its successor has replaced it"
             )
     yield StringCommand(
-        f"rm -r -f {path} {path}.wants && systemctl daemon-reload && "
+        f"rm -r -f {path} {path}.wants {path}.requires && systemctl daemon-reload && "
         # A timer may have run a job for it after the base folder was closed.
         f"{{ systemctl reset-failed {unit} '*@{unit}' 2>/dev/null || :; }} && "
         f'for item in {layout.root}/*; do [ "$item" = {layout.audit} ] || rm -r -f "$item" '
