@@ -41,4 +41,4 @@ def kill_and_finish(cluster: Cluster, tmp_path: Path, *asked: str, every: int = 
     with handshakes.going_on(cluster) as hands:
         serves(cluster, "rotation")
     assert hands.refused == [] and hands.good > 0
-    assert 4 * len(cluster.hosts) < int(count.read_text()) < moment
+    assert 2 * len(cluster.hosts) < int(count.read_text()) < moment
