@@ -11,6 +11,7 @@ import shlex
 import subprocess
 import sys
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,6 +27,7 @@ from tests.support.cluster.host_proofs import run_confirming_replacements
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside
+from tests.support.execution.approval import run_approving
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import answers, assert_passed
@@ -84,7 +86,7 @@ class Operator:
 
     def deploy(self, name, *options):
         words = ("pyinfra", INVENTORY, f"deploys/{name}.py", "-y", *options)
-        result = run_confirming_replacements(self.run, *words)
+        result = run_confirming_replacements(partial(run_approving, self.run), *words)
         assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
         return result.stdout + result.stderr
 
