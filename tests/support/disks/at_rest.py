@@ -14,7 +14,7 @@ from tests.support.clients.undeclared_acls import remove_prepared_acls
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.disks.volume_declarations import DISK
 from tests.support.leaks import broker_search, disk_image_search, root_disk_search
-from tests.support.verification.verify_runs import answers, read_newest, verify
+from tests.support.verification.verify_runs import answers, assert_exit_code, read_newest, verify
 
 
 def assert_no_plaintext_on_disks(cluster: Cluster, folder: Path) -> None:
@@ -103,7 +103,7 @@ def assert_verified_after_power_cut(cluster: Cluster) -> None:
         assert claim == "audit.written", found
         assert all("Lines of the journal are missing" in line for line in lines), found
     assert answers(report, "could not tell") == {}
-    assert result.returncode == (2 if found else 0)
+    assert_exit_code(report, result)
     assert report["inventory"]["gaps"] == []
     luks = [it for it in report["inventory"]["assets"] if it.get("kind") in ("machine", "volume")]
     assert {it["host"] for it in luks} == {*cluster.hosts} and all(it["created"] for it in luks)

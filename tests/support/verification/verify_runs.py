@@ -54,6 +54,11 @@ def _has_only_prepared_acls(check: str, answer: dict[str, Any]) -> bool:
 def assert_passed(report: dict[str, Any], result: Result) -> None:
     """Assert that a verification has found nothing, apart from what `answers` leaves out."""
     assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert_exit_code(report, result)
+
+
+def assert_exit_code(report: dict[str, Any], result: Result) -> None:
+    """Assert the exit code of a complete report. The findings that `answers` leaves out count."""
     has_finding = any(claim["outcome"] == "finding" for claim in report["claims"])
     assert result.returncode == (2 if has_finding else 0), result.stderr[-4000:]
 
