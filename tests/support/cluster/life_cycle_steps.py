@@ -55,4 +55,5 @@ def move_phase(cluster: Cluster, phase: MigrationPhase, *options: str) -> None:
     result = cluster.pyinfra("-y", *options, deploy=MIGRATE)
     print(result.stderr)
     assert result.returncode == 0, result.stderr[-3000:]
-    assert f"after this run: {phase.meaning}" in result.stdout + result.stderr
+    output = (result.stdout + result.stderr).replace(f" -i {INVENTORY}", "")
+    assert f"after this run: {phase.meaning}" in output
