@@ -81,15 +81,6 @@ def read_ca_passphrase(
     return Passphrase(text, former)
 
 
-def is_passphrase_available(
-    source: SecretSource, environment: MutableMapping[str, str] = os.environ
-) -> bool:
-    """Return whether the passphrase's source is present. Runs no command and reads no file."""
-    if source.file:
-        return os.access(Path(source.file).expanduser(), os.R_OK)
-    return bool(source.command) or source.variable in _taken or source.variable in environment
-
-
 def require_strong_passphrase(passphrase: Passphrase) -> None:
     """Raise SecretError if the passphrase is too short to protect new keys."""
     if len(passphrase.reveal()) < SHORTEST:
