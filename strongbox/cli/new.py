@@ -102,6 +102,14 @@ def validate_application(_: click.Context, __: click.Parameter, name: str | None
     "the other hosts resolve its name to. Can be repeated.",
 )
 @click.option(
+    "--rack",
+    "racks",
+    multiple=True,
+    metavar="HOST=RACK",
+    help="A broker's rack or zone, which must lose power independently of the others. Repeat it "
+    "for each broker. Default: none.",
+)
+@click.option(
     "--archive",
     metavar="FILE|URL",
     help="Kafka's archive, as a file or an https URL. Default: download it from Apache.",
@@ -300,6 +308,7 @@ def _create_with_hosts(
         disks=parse_by_host(targets, options.pop("disks"), "--disks"),
         weaker=options.pop("weaker"),
         addresses=parse_by_host(targets, options.pop("addresses"), "--address"),
+        racks=parse_by_host(targets, options.pop("racks"), "--rack"),
         uses_zookeeper=options.pop("zookeeper"),
     )
     create_cluster(folder, targets, dialog, **options)

@@ -30,6 +30,7 @@ from strongbox.workflows.ca.create_cas import create_missing_cas
 from strongbox.workflows.new import declaration, folder_template, kafka_archive, ssh_aliases
 from strongbox.workflows.new.dialog import Dialog, format_proposal
 from strongbox.workflows.new.kafka_archive import ArchiveSource
+from strongbox.workflows.new.racks import choose_racks
 from strongbox.workflows.new.ssh_target import SshTarget
 
 _KEYS = Path("~/.config/strongbox")
@@ -67,6 +68,9 @@ def create_cluster(
     key_files = _choose_key_files(folder, identity=identity, passphrase_file=passphrase_file)
     dialog.validate_options()
     controllers = dialog.choose_controllers(targets)
+    names = [target.name for target in targets]
+    brokers = [name for name in names if name not in controllers] or names
+    racks = choose_racks(brokers, dialog.racks, can_ask=dialog.can_ask)
     source = _choose_archive(dialog, archive=archive, sha512=sha512)
 
     with _build_apart(folder) as (staging, undo):
@@ -78,6 +82,7 @@ def create_cluster(
             targets = [replace(target, known_hosts=staging / _KNOWN_HOSTS) for target in targets]
             settings["ssh_known_hosts_file"] = _KNOWN_HOSTS
         hosts = _survey_and_confirm_hosts(folder.name, targets, controllers, dialog)
+        hosts = [replace(host, rack=racks.get(host.target.name, "")) for host in hosts]
         print_line(f"getting {source.places[0]}")
         source.fetch_into(staging / "dist")
 
@@ -98,9 +103,8 @@ def create_cluster(
             "note: the inventory relies on your SSH configuration: colleagues and CI runners need "
             f"the entries of {ssh_aliases.FILE} in their ~/.ssh/config"
         )
-    brokers = sum(host.is_broker for host in hosts)
     layout = declaration.describe_layout(
-        len(controllers), brokers, len(hosts), dialog.uses_zookeeper
+        len(controllers), len(brokers), len(hosts), dialog.uses_zookeeper
     )
     _print_next_steps(folder, layout, key_notes, application)
 

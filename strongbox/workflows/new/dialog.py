@@ -96,6 +96,7 @@ class Dialog:
     disks: Mapping[str, str]
     weaker: Collection[str]
     addresses: Mapping[str, str] = field(default_factory=dict)
+    racks: Mapping[str, str] = field(default_factory=dict)
     uses_zookeeper: bool = False
 
     def validate_options(self) -> None:

@@ -213,6 +213,14 @@ def test_three_hosts_each_get_a_controller_and_a_broker(operator, option):
     assert "allow" not in (operator.folder / "group_data/brokers.py").read_text()
 
 
+def test_racks_of_the_options_are_declared_for_the_brokers(operator):
+    racks = {name: f"of-{name}" for name in NAMES[1:]}
+    ended(operator.new(*DISKS, *(f"--rack={name}={rack}" for name, rack in racks.items())), 0)
+    controllers, brokers = operator.inventory()
+    assert {name: data["kafka_rack"] for name, data in brokers.items()} == racks
+    assert "kafka_rack" not in controllers[NAMES[0]]
+
+
 @pytest.mark.parametrize(("count", "servers", "brokers"), [(3, 3, 3), (4, 1, 3)])
 def test_new_with_zookeeper_declares_an_ensemble_and_kafka_3(operator, count, servers, brokers):
     archive = operator.archive = operator.root / "kafka_2.13-3.9.2.tgz"
@@ -351,6 +359,7 @@ def test_given_known_hosts_file_is_the_only_one_trusted_and_is_copied_to_the_pro
         (NAMES, "--disks five=sdb", "'five' is not one of the hosts"),
         (NAMES[:2], "--disks one=none --disks two=sdb", "--weaker volumes_unencrypted"),
         (NAMES[:3], f"--controllers one {' '.join(DISKS[:6])}", "--weaker kafka_allow_acks_from"),
+        (NAMES, "--rack two=a", "--rack is missing for three, four"),
         (NAMES, "--controllers ,", "needs a controller"),
         (NAMES, "--zookeeper --controllers one,two", "an odd number of servers"),
         (NAMES, f"--zookeeper {' '.join(DISKS)}", "has Kafka 4.4"),
