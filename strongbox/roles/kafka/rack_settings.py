@@ -7,6 +7,9 @@ from collections.abc import Mapping
 
 from strongbox.operator_io.text import abbreviate
 
+#: With replicas in fewer racks, a broker waits for the disk. As in RackSpread.java.
+RACKS_WITHOUT_FLUSH = 3
+
 
 def validate_rack_name(value: str) -> str:
     if not re.fullmatch(r"[A-Za-z0-9._/:-]{0,100}", value):

@@ -7,7 +7,7 @@ import os
 import secrets
 import shlex
 import shutil
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, chdir, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -81,8 +81,7 @@ def create_cluster(
             shutil.copyfile(known_hosts, staging / _KNOWN_HOSTS)
             targets = [replace(target, known_hosts=staging / _KNOWN_HOSTS) for target in targets]
             settings["ssh_known_hosts_file"] = _KNOWN_HOSTS
-        hosts = _survey_and_confirm_hosts(folder.name, targets, controllers, dialog)
-        hosts = [replace(host, rack=racks.get(host.target.name, "")) for host in hosts]
+        hosts = _survey_and_confirm_hosts(folder.name, targets, controllers, racks, dialog)
         print_line(f"getting {source.places[0]}")
         source.fetch_into(staging / "dist")
 
@@ -149,11 +148,16 @@ def _choose_archive(dialog: Dialog, *, archive: str | None, sha512: str | None) 
 
 
 def _survey_and_confirm_hosts(
-    name: str, targets: Sequence[SshTarget], controllers: Collection[str], dialog: Dialog
+    name: str,
+    targets: Sequence[SshTarget],
+    controllers: Collection[str],
+    racks: Mapping[str, str],
+    dialog: Dialog,
 ) -> list[declaration.NewHost]:
     """Read the hosts over SSH, and have the operator choose the disks and confirm the result."""
     surveys = {target: dialog.survey(target) for target in targets}
     named = dialog.name_hosts(surveys, controllers)
+    named = [replace(host, rack=racks.get(host.target.name, "")) for host in named]
     with_disks = [dialog.choose_disks(host, surveys[host.target].disks) for host in named]
     dialog.confirm_weaker_settings(with_disks)
     print_line(format_proposal(with_disks))

@@ -14,6 +14,7 @@ from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.text import count_with_noun, format_error_lines
+from strongbox.roles.kafka.rack_settings import RACKS_WITHOUT_FLUSH
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services.sizing import estimate_needed_memory_mib
 from strongbox.workflows.new import host_names
@@ -418,6 +419,8 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
             ([host._quorum.noun] if host.is_controller else [])
             + (["broker"] if host.is_broker else [])
         )
+        if host.rack:
+            role += f" in the rack {host.rack}"
         lines.append(f"{host.name}: {role}, {' '.join([host.hostname, *host.addresses])}")
         lines += [
             f"  {volume}: {disk.links[0]} ({disk.gib:.1f} GiB), which the first run FORMATS"
@@ -426,6 +429,11 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
         lines.append(f"  {_describe_size(host)}")
     lines += _list_disk_warnings(hosts)
     lines += _list_memory_warnings(hosts)
+    if len({host.rack for host in hosts if host.rack}) >= RACKS_WITHOUT_FLUSH:
+        lines.append(
+            "note: partitions in three racks acknowledge records before they are on disk, so the "
+            "racks must lose power independently"
+        )
     if has_one_broker(hosts):
         lines.append(f"note: {NO_REDUNDANCY}")
     elif sum(host.is_controller for host in hosts) < 3:

@@ -8,10 +8,7 @@ from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.text import abbreviate, format_error_lines
-from strongbox.roles.kafka.rack_settings import validate_rack_name
-
-# Fewer brokers wait for the disk whatever their racks.
-_FEWEST_BROKERS_TO_ASK = 3
+from strongbox.roles.kafka.rack_settings import RACKS_WITHOUT_FLUSH, validate_rack_name
 
 
 def choose_racks(
@@ -21,7 +18,7 @@ def choose_racks(
 
     :param given: the values of --rack, by host.
     """
-    if given or not can_ask or len(brokers) < _FEWEST_BROKERS_TO_ASK:
+    if given or not can_ask or len(brokers) < RACKS_WITHOUT_FLUSH:
         return _validate_options(brokers, given)
     print_line(
         "Brokers wait for the disk before they acknowledge a record, unless its replicas are in "
@@ -39,7 +36,7 @@ def choose_racks(
 def _parse_answer(brokers: Sequence[str], racks: Sequence[str]) -> dict[str, str]:
     if racks and len(racks) != len(brokers):
         raise ValueError(f"there are {len(brokers)} brokers: name a rack for each, or none")
-    by_broker = dict(zip(brokers, map(validate_rack_name, racks), strict=False))
+    by_broker = _validate_names(dict(zip(brokers, racks, strict=False)))
     # One rack spreads nothing, and `verify` would report it.
     return by_broker if len({*racks}) > 1 else {}
 
@@ -51,7 +48,26 @@ def _validate_options(brokers: Sequence[str], racks: Mapping[str, str]) -> Mappi
         raise OperatorError(
             f"--rack is missing for {abbreviate(without)}: give it for every broker, or for none"
         )
+    if len({*racks.values()}) == 1:
+        raise OperatorError("--rack: one rack spreads nothing: name at least two, or leave it out")
     try:
-        return {host: validate_rack_name(rack) for host, rack in racks.items()}
+        return _validate_names(racks)
     except ValueError as error:
         raise OperatorError(f"--rack: {error}") from None
+
+
+def _validate_names(racks: Mapping[str, str]) -> dict[str, str]:
+    """Refuse names that would count as more racks than the operator means.
+
+    :param racks: the rack of each broker.
+    """
+    spellings: dict[str, str] = {}
+    for rack in map(validate_rack_name, racks.values()):
+        if rack.lower() == "none":
+            raise ValueError(f"{rack!r} would be a rack: name one for every broker, or give none")
+        prefix, colon, name = rack.partition(":")
+        if colon and prefix in {*racks, *(host.partition(".")[0] for host in racks)}:
+            raise ValueError(f"{rack!r} would be a rack of its own: write only {name!r}")
+        if (first := spellings.setdefault(rack.lower(), rack)) != rack:
+            raise ValueError(f"{first!r} and {rack!r} would be two racks: spell them alike")
+    return {**racks}

@@ -21,7 +21,7 @@ def answers(monkeypatch):
 
 
 def test_question_is_repeated_until_each_broker_has_a_valid_rack(answers, capsys):
-    answers += ["a b", "a b c!", "a, b c"]
+    answers += ["a b", "a b c!", "a b none", "one:a two:a three:a", "a A b", "a, b c"]
     assert choose_racks(_BROKERS, {}, can_ask=True) == _RACKS
     errors = capsys.readouterr().err
     assert "there are 3 brokers" in errors and "'c!' is not a rack name" in errors
@@ -50,6 +50,10 @@ def test_nothing_is_asked_with_options_without_a_terminal_or_for_few_brokers(
         ({"one": "a"}, "--rack is missing for two"),
         (_RACKS | {"controller": "a"}, "no broker runs on controller"),
         (_RACKS | {"two": "b b"}, "--rack: 'b b' is not a rack name"),
+        (dict.fromkeys(_BROKERS, "a"), "one rack spreads nothing"),
+        (_RACKS | {"two": "None"}, "'None' would be a rack"),
+        (_RACKS | {"two": "two:a"}, "write only 'a'"),
+        (_RACKS | {"two": "A"}, "'a' and 'A' would be two racks"),
     ],
 )
 def test_unusable_option_is_refused(given, message):
