@@ -314,8 +314,8 @@ def test_neither_enter_nor_early_input_trusts_an_unknown_host_key(operator):
     code, shown = converse(
         [sys.executable, "-m", "strongbox", "new", "payments", *NAMES, "--archive",
          operator.archive],
-        [("Controllers", "\ny\ny"), ("Is it the same", "")], typed_ahead="nobody\ny\n",
-        cwd=operator.work, env=os.environ | {"HOME": str(operator.home)},
+        [("Controllers", ""), ("Racks of", "\ny\ny"), ("Is it the same", "")],
+        typed_ahead="nobody\ny\n", cwd=operator.work, env=os.environ | {"HOME": str(operator.home)},
     )  # fmt: skip
     operator.refuses(subprocess.CompletedProcess([], code, shown, ""), "was not confirmed")
     assert not operator.known.exists() and not operator.hosts["one"].logins

@@ -13,6 +13,8 @@ from tests.support.execution.speed import HANGS_S, until
 
 #: A drawing of the progress line, with its text as the group.
 PROGRESS = re.compile(r"\[\d+:\d\d\] ([^\033]*)\033\[K\033\[\d+D")
+#: After this much silence, output that ends as a prompt does is taken for one.
+_UNANSWERED_S = 30
 
 
 def remove_progress(text):
@@ -27,6 +29,16 @@ def _answer(process, terminal, answer):
         process.send_signal(answer)
     else:
         os.write(terminal, f"{answer}\n".encode())
+
+
+def _read(terminal, text):
+    """Return more output, or fail if the command waits for an answer that the test lacks.
+
+    :param text: the output since the last answer.
+    """
+    limit = _UNANSWERED_S if text.endswith(": ") else HANGS_S
+    assert select.select([terminal], [], [], limit)[0], f"silent after: {text}"
+    return os.read(terminal, 1 << 16)
 
 
 def _start(words, terminal, **options):
@@ -44,18 +56,17 @@ def converse(words, answers, typed_ahead="", start=_start, **options):
     ours, theirs = pty.openpty()
     os.write(ours, typed_ahead.encode())
     shown, seen, pending = b"", 0, [*answers]
+    text = ""
     process = start(words, theirs, **options)
     os.close(theirs)
     try:
         with suppress(OSError):  # the command has closed the terminal
-            while select.select([ours], [], [], HANGS_S)[0]:
-                shown += os.read(ours, 1 << 16)
+            while more := _read(ours, text):
+                shown += more
                 text = shown[seen:].decode(errors="replace")
                 if pending and re.search(rf"(?s){pending[0][0]}.*(: |execute\.\.\.)$", text):
                     _answer(process, ours, pending.pop(0)[1])
-                    seen = len(shown)
-                elif re.search(r"(\[y/N\]|\[Y/n\]|to cancel): $", text):
-                    raise AssertionError(f"an unexpected question: {shown.decode()}")
+                    seen, text = len(shown), ""
         code = process.wait(HANGS_S)
     finally:
         process.send_signal(signal.SIGKILL)
