@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from strongbox.operator_io.text import abbreviate
 
 #: With replicas in fewer racks, a broker waits for the disk. As in RackSpread.java.
 RACKS_WITHOUT_FLUSH = 3
+NO_FLUSH = (
+    "partitions in three racks acknowledge records before they are on disk, so the racks must lose "
+    "power independently"
+)
 
 
 def validate_rack_name(value: str) -> str:
@@ -18,6 +22,19 @@ def validate_rack_name(value: str) -> str:
             ". _ / : -, as in eu-central-1a"
         )
     return value
+
+
+def report_different_spellings(racks: Iterable[str]) -> list[str]:
+    """Return a message for each name that differs from another only in case.
+
+    Kafka takes them for two racks, so a broker might not wait for the disk.
+    """
+    spellings: dict[str, str] = {}
+    messages = []
+    for rack in dict.fromkeys(racks):
+        if (first := spellings.setdefault(rack.lower(), rack)) != rack:
+            messages.append(f"{first!r} and {rack!r} would be two racks: spell them alike")
+    return messages
 
 
 def report_brokers_without_rack(racks: Mapping[str, str]) -> list[str]:

@@ -36,7 +36,11 @@ from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.kafka.declared_classes import find_missing_classes
 from strongbox.roles.kafka.oidc_settings import Domains, OidcProvider
 from strongbox.roles.kafka.principal_mapping import Applications, ExternalApplication
-from strongbox.roles.kafka.rack_settings import report_brokers_without_rack, validate_rack_name
+from strongbox.roles.kafka.rack_settings import (
+    report_brokers_without_rack,
+    report_different_spellings,
+    validate_rack_name,
+)
 from strongbox.roles.kafka.scram_user_settings import ScramUser, check_principal_names
 from strongbox.roles.kafka.supported_releases import find_release_by_file_name
 from strongbox.services import jvm_option_validation, kafka_config_validation
@@ -947,10 +951,10 @@ def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
         for who in find_differing_settings(hosts, ["shared_listener_settings"]).values()
     ]
     messages += _find_duplicate_addresses(hosts)
+    racks = {name: item.broker_rack for name, item in hosts.items()}
     if any(item.rack for item in hosts.values()):
-        messages += report_brokers_without_rack(
-            {name: item.broker_rack for name, item in hosts.items()}
-        )
+        messages += report_brokers_without_rack(racks)
+    messages += [f"kafka_rack: {it}" for it in report_different_spellings(racks.values())]
     factor = max((item.default_replication_factor for item in hosts.values()), default=0)
     old_broker_count = max(
         (len(item.joins.brokers) for item in hosts.values() if item.joins), default=0

@@ -15,7 +15,7 @@ from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.change import Change
-from strongbox.roles.kafka.rack_settings import RACKS_WITHOUT_FLUSH
+from strongbox.roles.kafka.rack_settings import NO_FLUSH, RACKS_WITHOUT_FLUSH
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services import log4j_redaction, record_retention
 from strongbox.wiring.host_inputs import HostInputs
@@ -74,10 +74,7 @@ def _list_weaker_durability(
     lines = []
     has_new_rack = settings.broker_rack != current.get(_RACK, "")
     if has_new_rack and racks >= RACKS_WITHOUT_FLUSH and not settings.allow_acks_from_memory:
-        lines.append(
-            "kafka_rack: partitions in three racks acknowledge records before they are on disk, "
-            "so the racks must lose power independently"
-        )
+        lines.append(f"kafka_rack: {NO_FLUSH}")
     if settings.effective_min_isr < int(current.get(_MIN_ISR, 1)):
         lines.append(
             f"kafka_min_insync_replicas: topics without their own {_MIN_ISR} acknowledge records "

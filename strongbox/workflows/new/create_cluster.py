@@ -28,7 +28,7 @@ from strongbox.system.archive_spec import parse_sha512
 from strongbox.wiring.shared_role_inputs import archive_problems
 from strongbox.workflows.ca.create_cas import create_missing_cas
 from strongbox.workflows.new import declaration, folder_template, kafka_archive, ssh_aliases
-from strongbox.workflows.new.dialog import Dialog, format_proposal
+from strongbox.workflows.new.dialog import Dialog, format_proposal, list_brokers
 from strongbox.workflows.new.kafka_archive import ArchiveSource
 from strongbox.workflows.new.racks import choose_racks
 from strongbox.workflows.new.ssh_target import SshTarget
@@ -68,8 +68,7 @@ def create_cluster(
     key_files = _choose_key_files(folder, identity=identity, passphrase_file=passphrase_file)
     dialog.validate_options()
     controllers = dialog.choose_controllers(targets)
-    names = [target.name for target in targets]
-    brokers = [name for name in names if name not in controllers] or names
+    brokers = list_brokers(targets, controllers)
     racks = choose_racks(brokers, dialog.racks, can_ask=dialog.can_ask)
     source = _choose_archive(dialog, archive=archive, sha512=sha512)
 

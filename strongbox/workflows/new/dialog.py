@@ -14,7 +14,7 @@ from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.text import count_with_noun, format_error_lines
-from strongbox.roles.kafka.rack_settings import RACKS_WITHOUT_FLUSH
+from strongbox.roles.kafka.rack_settings import NO_FLUSH, RACKS_WITHOUT_FLUSH
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services.sizing import estimate_needed_memory_mib
 from strongbox.workflows.new import host_names
@@ -85,6 +85,12 @@ def parse_by_host(
     return parsed
 
 
+def list_brokers(targets: Collection[SshTarget], controllers: Collection[str]) -> list[str]:
+    """Return the SSH names of the hosts that are no controllers; of all, if there are none."""
+    names = [target.name for target in targets]
+    return [name for name in names if name not in controllers] or names
+
+
 @dataclass(frozen=True)
 class Dialog:
     """The options that replace questions. Those for single hosts are by SSH name."""
@@ -116,10 +122,7 @@ class Dialog:
                 )
 
     def choose_controllers(self, targets: Sequence[SshTarget]) -> set[str]:
-        """Return the SSH names of the controllers or ZooKeeper servers.
-
-        The other hosts are brokers. If there are none, each controller's host runs a broker too.
-        """
+        """Return the SSH names of the controllers or ZooKeeper servers."""
         names = [item.name for item in targets]
         if self.host_count in (1, 3) or (len(names) == 1 and self.controllers is None):
             return {*names}
@@ -182,20 +185,19 @@ class Dialog:
         """Return the hosts with their DNS names, addresses and names in the inventory."""
         hosts: list[NewHost] = []
         hostnames, network = self._choose_dns_names(surveys)
+        brokers = list_brokers(surveys, controllers)
         for target, survey in surveys.items():
             hostname = hostnames[target.name]
             address, *other_addresses = network.choose_addresses(target.name, hostname) or [""]
             name = target.name if is_dns_name(target.name.lower().replace("_", "-")) else hostname
-            is_controller = target.name in controllers
-            is_broker = not is_controller or len(controllers) == len(surveys)
             hosts.append(
                 NewHost(
                     name=name,
                     target=target,
                     hostname=hostname,
                     address=address,
-                    is_controller=is_controller,
-                    is_broker=is_broker,
+                    is_controller=target.name in controllers,
+                    is_broker=target.name in brokers,
                     is_container=survey.is_container,
                     other_addresses=other_addresses,
                     resources=survey.resources,
@@ -430,10 +432,7 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
     lines += _list_disk_warnings(hosts)
     lines += _list_memory_warnings(hosts)
     if len({host.rack for host in hosts if host.rack}) >= RACKS_WITHOUT_FLUSH:
-        lines.append(
-            "note: partitions in three racks acknowledge records before they are on disk, so the "
-            "racks must lose power independently"
-        )
+        lines.append(f"note: {NO_FLUSH}")
     if has_one_broker(hosts):
         lines.append(f"note: {NO_REDUNDANCY}")
     elif sum(host.is_controller for host in hosts) < 3:

@@ -8,7 +8,11 @@ from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.text import abbreviate, format_error_lines
-from strongbox.roles.kafka.rack_settings import RACKS_WITHOUT_FLUSH, validate_rack_name
+from strongbox.roles.kafka.rack_settings import (
+    RACKS_WITHOUT_FLUSH,
+    report_different_spellings,
+    validate_rack_name,
+)
 
 
 def choose_racks(
@@ -61,13 +65,12 @@ def _validate_names(racks: Mapping[str, str]) -> dict[str, str]:
 
     :param racks: the rack of each broker.
     """
-    spellings: dict[str, str] = {}
     for rack in map(validate_rack_name, racks.values()):
         if rack.lower() == "none":
             raise ValueError(f"{rack!r} would be a rack: name one for every broker, or give none")
         prefix, colon, name = rack.partition(":")
         if colon and prefix in {*racks, *(host.partition(".")[0] for host in racks)}:
             raise ValueError(f"{rack!r} would be a rack of its own: write only {name!r}")
-        if (first := spellings.setdefault(rack.lower(), rack)) != rack:
-            raise ValueError(f"{first!r} and {rack!r} would be two racks: spell them alike")
+    if problems := report_different_spellings(racks.values()):
+        raise ValueError(problems[0])
     return {**racks}

@@ -52,6 +52,13 @@ def test_racks_are_set_on_all_brokers_or_on_none():
     assert found(in_config, {}, {}) == [], "as before there was a setting"
 
 
+@pytest.mark.parametrize("other", [{"kafka_rack": "DC1"}, {"kafka_config": {"broker.rack": "DC1"}}])
+def test_racks_that_differ_only_in_case_are_refused(other):
+    declared = [{"kafka_rack": "dc1"}, other, other, {"kafka_rack": "dc2"}]
+    hosts = {f"k{at}": broker(at, **it).settings for at, it in enumerate(declared, 1)}
+    assert problems(hosts) == ["kafka_rack: 'dc1' and 'DC1' would be two racks: spell them alike"]
+
+
 def test_an_instance_is_discovered_with_its_zone():
     tags = {ec2_host_discovery.ROLE: "broker", ec2_host_discovery.NUMBER: "1"}
     (found,) = ec2_host_discovery.hosts_from_instances(
