@@ -27,7 +27,7 @@ class ReleaseLine:
     :param can_unregister_controllers: without that, a removed controller blocks finalising.
     :param originals: for each class that strongbox replaces in this line, the digest of each class
         whose code the replacement hides, bypasses or implements. The names are relative to
-        ``org/apache/kafka/common``, and the digests come from `digest_classes`.
+        ``org/apache/kafka``, and the digests come from `digest_classes`.
     :param imports: for a pattern of strongbox's Java sources, the packages that this line has
         moved: the text in the source, and what it becomes.
     :param tool_classes: the main class of each `kafka-cli` tool that is not where the line's major
@@ -73,15 +73,16 @@ _KAFKA_3_9 = ReleaseLine(
     can_unregister_controllers=False,
     originals={
         "Compression": {
-            "compress/Compression": "169012a8be24bd81",
-            "compress/GzipCompression": "6db09d6329f14be3",
+            "common/compress/Compression": "169012a8be24bd81",
+            "common/compress/GzipCompression": "6db09d6329f14be3",
         },
-        "ConfigTransformer": {"config/ConfigTransformer": "e3114f7c5f161700"},
+        "ConfigTransformer": {"common/config/ConfigTransformer": "e3114f7c5f161700"},
         "ByteBufferAccessor": {
-            "protocol/ByteBufferAccessor": "13ef204c8d12efdb",
-            "protocol/Readable": "d219bf7eca5bef12",
-            "protocol/Writable": "98d2495b3fcd5cab",
+            "common/protocol/ByteBufferAccessor": "13ef204c8d12efdb",
+            "common/protocol/Readable": "d219bf7eca5bef12",
+            "common/protocol/Writable": "98d2495b3fcd5cab",
         },
+        "ScramDelta": {"image/ScramDelta": "10bfdb6ae7f1364f"},
     },
     mitigated_cves=(
         "CVE-2025-27817", "CVE-2026-33558", "CVE-2026-83525", "CVE-2026-110952", "CVE-2026-111073",
@@ -100,9 +101,10 @@ _KAFKA_4_4 = ReleaseLine(
     can_unregister_controllers=True,
     originals={
         "Compression": {
-            "compress/Compression": "2202c066a7ca7f58",
-            "compress/GzipCompression": "8a213c5e94166a5f",
-        }
+            "common/compress/Compression": "2202c066a7ca7f58",
+            "common/compress/GzipCompression": "8a213c5e94166a5f",
+        },
+        "ScramDelta": {"image/ScramDelta": "38fd39661185474d"},
     },
     imports={
         "kafka/CodecTrial.java": {

@@ -46,16 +46,17 @@ def test_apaches_releases_have_the_known_originals(release):
 @pytest.mark.parametrize(
     ("release", "changed", "replacement"),
     [
-        (KAFKA_3, "compress/Compression", "Compression"),
-        (KAFKA_3, "compress/Compression$Builder", "Compression"),
-        (KAFKA_3, "config/ConfigTransformer$ConfigVariable", "ConfigTransformer"),
-        (KAFKA_3, "protocol/ByteBufferAccessor", "ByteBufferAccessor"),
-        (KAFKA_3, "protocol/Readable", "ByteBufferAccessor"),
-        (KAFKA_3, "protocol/Writable", "ByteBufferAccessor"),
-        (KAFKA_4, "compress/Compression$Added", "Compression"),
-        (KAFKA_4, "compress/GzipCompression", "Compression"),
-        (KAFKA_4, "protocol/ByteBufferAccessor", ""),
-        (KAFKA_4, "compress/ZstdCompression", ""),
+        (KAFKA_3, "common/compress/Compression", "Compression"),
+        (KAFKA_3, "common/compress/Compression$Builder", "Compression"),
+        (KAFKA_3, "common/config/ConfigTransformer$ConfigVariable", "ConfigTransformer"),
+        (KAFKA_3, "common/protocol/ByteBufferAccessor", "ByteBufferAccessor"),
+        (KAFKA_3, "common/protocol/Readable", "ByteBufferAccessor"),
+        (KAFKA_3, "common/protocol/Writable", "ByteBufferAccessor"),
+        (KAFKA_4, "common/compress/Compression$Added", "Compression"),
+        (KAFKA_4, "common/compress/GzipCompression", "Compression"),
+        (KAFKA_4, "image/ScramDelta", "ScramDelta"),
+        (KAFKA_4, "common/protocol/ByteBufferAccessor", ""),
+        (KAFKA_4, "common/compress/ZstdCompression", ""),
     ],
     ids=lambda item: getattr(item, "version", item),
 )
@@ -64,7 +65,7 @@ def test_changed_class_in_any_jar_is_refused_if_a_replacement_would_hide_it(
 ):
     libs = copy_jars(jars(release), tmp_path / "libs")
     with zipfile.ZipFile(libs / "a-fix.jar", "w") as jar:
-        jar.writestr(f"org/apache/kafka/common/{changed}.class", "changed")
+        jar.writestr(f"org/apache/kafka/{changed}.class", "changed")
     refusal = compare(make_redactor(release), libs)
     assert f'kafka_apache_classes = ["{replacement}"]' in refusal if replacement else not refusal
     assert compare(make_redactor(release, apache_classes=(replacement,)), libs) == ""

@@ -16,12 +16,12 @@ import java.util.stream.Stream;
  */
 public final class Start {
     /**
-     * A replaced class in a package below {@code org.apache.kafka.common}, and a class of that
-     * package that is not replaced and gives access to it.
+     * A replaced class in a package below {@code org.apache.kafka}, and a class of that package that
+     * is not replaced and gives access to it.
      */
     record Replacement(String subpackage, String name, String anchor, boolean isForKafka4Too) {
         private String packageName() {
-            return "org.apache.kafka.common." + subpackage;
+            return "org.apache.kafka." + subpackage;
         }
 
         String fullName() {
@@ -54,9 +54,10 @@ public final class Start {
 
     private static final List<Replacement> REPLACEMENTS =
             List.of(
-                    new Replacement("config", "ConfigTransformer", "ConfigTransformerResult", false),
-                    new Replacement("protocol", "ByteBufferAccessor", "Readable", false),
-                    new Replacement("compress", "Compression", "Lz4BlockInputStream", true));
+                    new Replacement("common.config", "ConfigTransformer", "ConfigTransformerResult", false),
+                    new Replacement("common.protocol", "ByteBufferAccessor", "Readable", false),
+                    new Replacement("common.compress", "Compression", "Lz4BlockInputStream", true),
+                    new Replacement("image", "ScramDelta", "ScramImage", true));
 
     /** Returns the replacements for this Kafka, except those in kafka_apache_classes. */
     static List<Replacement> listReplacements() {

@@ -152,7 +152,7 @@ def test_new_property_is_tried_before_a_first_start_too(run, inventory, installe
 def test_changed_class_that_only_the_host_can_read_stops_the_run(inventory, pyinfra, tmp_path):
     """As with an archive that the host downloads."""
     (deploy := tmp_path / "classes.py").write_text(INSTALL_CLASSES)
-    changed = answer({"compress/Compression": "1" * 16})
+    changed = answer({"common/compress/Compression": "1" * 16})
     inventory.everywhere(fake_responses={"probe_class_digests": changed})
     result = pyinfra(inventory, str(deploy), "-y")
     ended(result, 1, "Kafka's archive has a changed Compression", "kafka_apache_classes")

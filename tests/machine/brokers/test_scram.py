@@ -50,6 +50,13 @@ def test_scram_passwords_are_set_only_where_they_differ(broker: Running) -> None
     assert broker.users("look", billing=changed)["due"] == [["billing", "SCRAM-SHA-256"]]
 
 
+def test_only_scram_user_can_be_replaced_by_another(broker: Running) -> None:
+    """With Kafka's own ScramDelta, the names' hashes decide in which direction this fails."""
+    slots = {"SCRAM-SHA-512": canary()}
+    for name in ("shop", "guest", "shop"):
+        assert broker.users("set", **{name: slots}) == {"due": [], "gone": []}
+
+
 def test_broker_confirms_only_a_scram_password_that_it_accepts(broker: Running) -> None:
     def confirm(target: scram_users.ScramTarget, password: str) -> BrokerReport:
         wanted = derive_scram_credentials(CLUSTER, {"asked": {"SCRAM-SHA-512": Secret(password)}})

@@ -15,9 +15,10 @@ KAFKA_4_3 = replace(
     can_unregister_controllers=False,
     originals={
         "Compression": {
-            "compress/Compression": "411b4e7fc70e3431",
-            "compress/GzipCompression": "af01577f3a7da403",
-        }
+            "common/compress/Compression": "411b4e7fc70e3431",
+            "common/compress/GzipCompression": "af01577f3a7da403",
+        },
+        "ScramDelta": {"image/ScramDelta": "38fd39661185474d"},
     },
     imports={**LINES["4.4"].imports, "kafka/*": {".utils.internals.": ".utils."}},
     tool_classes={"configs": "kafka.admin.ConfigCommand"},

@@ -41,7 +41,7 @@ def test_each_line_has_its_own_properties(with_4_3):
 
 def test_each_line_has_its_own_digests_and_imports(with_4_3):
     older, newer = Redactor((), 2, release="4.3"), Redactor((), 2, release="4.4")
-    digests = KAFKA_4_3.originals["Compression"]
+    digests = KAFKA_4_3.originals["Compression"] | KAFKA_4_3.originals["ScramDelta"]
     assert older.describe_hidden_changes(digests) == ""
     assert "has a changed Compression" in newer.describe_hidden_changes(digests)
     assert b".utils.internals." in newer.build_source_archive()

@@ -20,7 +20,8 @@ from strongbox.workflows.verify.verification_inputs import list_weaker_settings
 from tests.support.wiring.clusters import declare_cluster
 
 KRAFT = ("controllers", "brokers", "connect")
-CHANGED = {"compress/Compression": "1" * 16, "compress/GzipCompression": "2" * 16}
+COMPRESSION, GZIP = "common/compress/Compression", "common/compress/GzipCompression"
+CHANGED = {COMPRESSION: "1" * 16, GZIP: "2" * 16, "image/ScramDelta": "4" * 16}
 
 
 def declare(folder, release="4.4.1", groups=KRAFT, **settings):
@@ -58,9 +59,9 @@ def test_review_holds_only_for_the_digests_that_the_refusal_printed():
     reviewed = Redactor((), 2, reviewed=tuple(printed.items()))
     assert reviewed.describe_hidden_changes(CHANGED) == ""
     assert reviewed.directory != Redactor((), 2).directory
-    again = reviewed.describe_hidden_changes(CHANGED | {"compress/GzipCompression": "3" * 16})
+    again = reviewed.describe_hidden_changes(CHANGED | {GZIP: "3" * 16})
     assert "has a changed GzipCompression, and" in again
-    removed = reviewed.describe_hidden_changes({"compress/GzipCompression": "2" * 16})
+    removed = reviewed.describe_hidden_changes({GZIP: "2" * 16, "image/ScramDelta": "4" * 16})
     assert "has a changed Compression, and" in removed
 
 

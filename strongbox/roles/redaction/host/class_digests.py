@@ -10,7 +10,7 @@ from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import CallError
 
-_CLASS = re.compile(r"(?:META-INF/versions/\d+/)?org/apache/kafka/common/([\w/]+)(\$.*)?\.class")
+_CLASS = re.compile(r"(?:META-INF/versions/\d+/)?org/apache/kafka/([\w/]+)(\$.*)?\.class")
 
 
 def digest_classes(jars: Iterable[zipfile.ZipFile], names: Sequence[str]) -> dict[str, str]:
@@ -18,7 +18,7 @@ def digest_classes(jars: Iterable[zipfile.ZipFile], names: Sequence[str]) -> dic
 
     It covers the nested classes, and the copies in all jars, as Java may load any of them.
 
-    :param names: relative to ``org/apache/kafka/common``.
+    :param names: relative to ``org/apache/kafka``.
     """
     lines: dict[str, set[str]] = {}
     for jar in jars:
