@@ -36,6 +36,7 @@ _ANSIBLE_FILES = ("ansible.cfg", "[!.]*.yml", "[!.]*.yaml", "playbooks/*.yml", "
 _UNRELATED = (
     "access_",
     "evidence_",
+    "kafka_rack",
     "patch_",
     *(f"{it.settings.prefix}_config" for it in SERVICES),
 )

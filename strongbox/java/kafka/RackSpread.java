@@ -88,6 +88,7 @@ final class RackSpread implements MetricsRegistryListener {
             replicasByRack.merge(rackByBroker.get(broker), 1, Integer::sum);
         }
         return !replicasByRack.containsKey(null)
+                && !replicasByRack.containsKey("")
                 && replicasByRack.size() >= RACKS
                 && Collections.max(replicasByRack.values()) < minInSyncReplicas;
     }

@@ -68,8 +68,8 @@ def _validate_names(racks: Mapping[str, str]) -> dict[str, str]:
     for rack in map(validate_rack_name, racks.values()):
         if rack.lower() == "none":
             raise ValueError(f"{rack!r} would be a rack: name one for every broker, or give none")
-        prefix, colon, name = rack.partition(":")
-        if colon and prefix in {*racks, *(host.partition(".")[0] for host in racks)}:
+        if ":" in rack:
+            name = rack.rpartition(":")[2]
             raise ValueError(f"{rack!r} would be a rack of its own: write only {name!r}")
     if problems := report_different_spellings(racks.values()):
         raise ValueError(problems[0])

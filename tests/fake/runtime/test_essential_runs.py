@@ -189,6 +189,13 @@ def test_unrelated_problems_of_the_folder_are_warnings(site, deploy):
 
 
 @both
+def test_misspelt_rack_is_a_warning(site, deploy):
+    for number, rack in enumerate(("dc1", "DC1", "dc2"), 1):
+        site.inventory.data(f"kafka{number}")["kafka_rack"] = rack
+    ended(site.run(deploy), 0, WORK[deploy], "'dc1' and 'DC1' would be two racks")
+
+
+@both
 def test_unsuitable_archive_is_a_warning(site, deploy):
     site.inventory.everywhere(kafka_archive="https://127.0.0.1:1/kafka_2.13-4.4.0.tgz")
     ended(site.run(deploy), 0, WORK[deploy], "cannot use ZooKeeper")

@@ -52,7 +52,7 @@ def test_nothing_is_asked_with_options_without_a_terminal_or_for_few_brokers(
         (_RACKS | {"two": "b b"}, "--rack: 'b b' is not a rack name"),
         (dict.fromkeys(_BROKERS, "a"), "one rack spreads nothing"),
         (_RACKS | {"two": "None"}, "'None' would be a rack"),
-        (_RACKS | {"two": "two:a"}, "write only 'a'"),
+        (_RACKS | {"two": "2:a"}, "write only 'a'"),
         (_RACKS | {"two": "A"}, "'a' and 'A' would be two racks"),
     ],
 )
