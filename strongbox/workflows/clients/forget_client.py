@@ -77,6 +77,6 @@ def _describe_remaining_access(
             f"{identity.listener} in kafka_listeners, and `strongbox run site` runs"
         )
     return (
-        "Its password works until the user is removed from kafka_users, and `strongbox run site` "
-        "runs"
+        "This does not remove its password: `strongbox run site` does that, once the user is no "
+        "longer in kafka_users"
     )

@@ -208,8 +208,8 @@ def test_forget_reports_each_removed_record_and_what_stays_valid(site):
         "billing was removed from the list of issued certificates. Its certificate stays valid "
         "until" in certificate
     )
-    assert "for PARTNERS. Its password works until" in password
-    assert "removed from kafka_users" in password
+    assert "for PARTNERS. This does not remove its password" in password
+    assert "no longer in kafka_users" in password
     assert on_record(site) == []
 
 
