@@ -7,13 +7,16 @@ import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import pytest
+from confluent_kafka import Message
 from pyrage import x25519
 
 from strongbox_messages import Decryptor, Encryptor, signing_key, topic_decryptor, topic_encryptor
 from strongbox_messages.custody import build
 from strongbox_messages.custody.protocol import DataKey, KeyProviderError
+from strongbox_messages.record_decoder import RecordDecoder
 from strongbox_messages.session_header import SessionHeader
 
 # Keep AWS's libraries from finding real credentials or contacting the metadata service.
@@ -143,6 +146,12 @@ def waiting_on(reader: Decryptor, clock: Clock) -> Decryptor:
     for item in reader._topics.values():
         item._closing = clock  # type: ignore[assignment]
     return reader
+
+
+async def decode_async(reader: Decryptor, inner: Any, value: bytes | None) -> Any:
+    """Return what the asynchronous consumer makes of a value in ``orders``."""
+    record = Message("orders", 0, 0, value=value)
+    return (await RecordDecoder(reader, inner).decode_async(record))[2]
 
 
 def in_child(make: Callable[[], bytes]) -> bytes:

@@ -14,7 +14,7 @@ from confluent_kafka.serialization import (
     StringDeserializer,
     StringSerializer,
 )
-from conftest import Properties, Service
+from conftest import Properties, Service, decode_async
 
 from strongbox_messages import (
     AsyncEncryptingSerializer,
@@ -120,10 +120,9 @@ def test_asynchronous_serializers_are_awaited_also_for_a_tombstone(
         (AsyncEncryptingSerializer(writer, StringSerializer()), StringDeserializer()),
     ]
     for serialize, inner in pairs:
-        deserialize = ValueDeserializer(reader, inner).call_async
         value = asyncio.run(serialize(message, _context()))
         assert (value is None) == (message is None)
-        assert asyncio.run(deserialize(value, _context())) == message
+        assert asyncio.run(decode_async(reader, inner, value)) == message
 
 
 def test_plain_function_may_return_an_awaitable(writer: Encryptor, reader: Decryptor) -> None:
@@ -150,7 +149,7 @@ def test_event_loop_keeps_running_while_the_key_service_is_unavailable(
         value = await AsyncEncryptingSerializer(writer)(b"order", _context())
         assert callers and threading.current_thread() not in callers
         service.says = lambda: UnavailableError("no answer")
-        task = asyncio.create_task(ValueDeserializer(reader).call_async(value, _context()))
+        task = asyncio.create_task(decode_async(reader, None, value))
         while not service.opened:
             await asyncio.sleep(0.001)
         assert not task.done()
@@ -208,5 +207,4 @@ def test_synchronous_deserializer_returns_an_awaitable_message_unchanged(
 
     value, model = writer.encrypt(b"order", "orders"), Model()
     assert ValueDeserializer(reader, lambda *_: model)(value, _context()) is model
-    deserialize = ValueDeserializer(reader, lambda *_: model).call_async
-    assert asyncio.run(deserialize(value, _context())) == "awaited"
+    assert asyncio.run(decode_async(reader, lambda *_: model, value)) == "awaited"

@@ -1,17 +1,24 @@
-"""The consumers commit no record that the application has not received. With a mock broker."""
+"""The consumers commit no record that the application has not finished. With a mock broker.
+
+These are examples. The main project's test_consumer_sequences.py tests the rule.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import inspect
+import signal
 import subprocess
 import sys
+import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from threading import Event
 from typing import Any
+from unittest.mock import Mock
 
+import confluent_kafka
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.error import ConsumeError, KeyDeserializationError, ValueDeserializationError
@@ -64,9 +71,16 @@ class Topic:
 class Awaiting:
     """Lets a synchronous test call the asynchronous consumer."""
 
-    def __init__(self, *arguments: Any) -> None:
+    def __init__(self, *arguments: Any, **options: Any) -> None:
         self._loop = asyncio.new_event_loop()
-        self._consumer = self._loop.run_until_complete(AsyncDecryptingConsumer(*arguments))
+        starting = AsyncDecryptingConsumer(*arguments, **options)
+        self._consumer = self._loop.run_until_complete(starting)
+
+    def __enter__(self) -> Awaiting:
+        return self
+
+    def __exit__(self, *exception: Any) -> None:
+        self._loop.run_until_complete(self._consumer.__aexit__(*exception))
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._consumer, name)
@@ -92,8 +106,8 @@ def start(
     """A function that starts a consumer of partitions 0 and 1 at their committed offsets."""
     started = []
 
-    def start(config: dict[str, Any] | None = None) -> Any:
-        started.append(request.param({**topic.config, **(config or {})}, reader))
+    def start(config: dict[str, Any] | None = None, **options: Any) -> Any:
+        started.append(request.param({**topic.config, **(config or {})}, reader, **options))
         started[-1].assign([TopicPartition("orders", 0), TopicPartition("orders", 1)])
         return started[-1]
 
@@ -112,11 +126,14 @@ def _refusal(call: Callable[..., Any], *arguments: Any) -> Any:
     return raised.value.kafka_message
 
 
-def test_clean_restart_neither_loses_nor_repeats_a_record(topic: Topic, start: Any) -> None:
+def test_restart_after_a_commit_neither_loses_nor_repeats_a_record(
+    topic: Topic, start: Any
+) -> None:
     topic.send(b"a", b"b", b"c")
     for expected in (b"a", b"b", b"c"):
         consumer = start()
         assert consumer.poll(30).value() == expected
+        consumer.commit()
         consumer.close()
     assert topic.committed() == 3
 
@@ -175,6 +192,7 @@ def test_batch_continues_after_a_refused_record_that_the_application_passes(
     assert _values(consumer.consume(4, 30)) == [b"a"]
     skip(consumer, _refusal(consumer.consume, 4, 30))
     assert _values(consumer.consume(2, 30)) == [b"c", b"d"]
+    consumer.commit()
     consumer.close()
     assert topic.committed() == 4
 
@@ -215,6 +233,141 @@ def test_record_whose_processing_raised_is_not_committed(topic: Topic, start: An
         finally:
             consumer.close()
     assert topic.committed() == 1
+
+
+def test_bare_close_after_a_caught_interrupt_stores_nothing(topic: Topic, start: Any) -> None:
+    topic.send(b"a", b"b", b"c")
+    consumer = start()
+    try:
+        for _ in consumer.consume(3, 30):
+            raise KeyboardInterrupt
+    except KeyboardInterrupt:
+        pass
+    finally:
+        consumer.close()
+    assert topic.committed() == 0
+
+
+@pytest.mark.parametrize("method", ["commit", "store_offsets"])
+def test_naming_a_record_stores_nothing_beyond_it(topic: Topic, start: Any, method: str) -> None:
+    topic.send(b"a", b"b", b"c")
+    with suppress(ConnectionError), start() as consumer:
+        getattr(consumer, method)(message=consumer.consume(3, 30)[0])
+        raise ConnectionError
+    assert topic.committed() == 1
+
+
+@pytest.mark.parametrize(
+    ("work", "committed"),
+    [
+        (lambda consumer: _values(consumer.consume(3, 30)), 3),
+        (lambda consumer: any(record.value() == b"c" for record in consumer.consume(3, 30)), 0),
+        (lambda consumer: consumer.consume(3, 30), 0),
+        (lambda consumer: [consumer.poll(30) for _ in range(3)], 2),
+    ],
+    ids=["whole loop", "loop left at the last record", "no loop", "polls"],
+)
+def test_with_block_stores_only_a_batch_whose_loop_has_ended(
+    topic: Topic, start: Any, work: Any, committed: int
+) -> None:
+    topic.send(b"a", b"b", b"c")
+    with start() as consumer:
+        work(consumer)
+    assert topic.committed() == committed
+
+
+def test_refused_record_that_is_passed_a_poll_later_is_not_raised_again(
+    topic: Topic, start: Any
+) -> None:
+    topic.send(REFUSED, b"next")
+    consumer = start()
+    refused = _refusal(consumer.poll, 30)
+    consumer.pause([TopicPartition("orders", 0)])
+    topic.send(b"other", partition=1)
+    assert consumer.poll(30).value() == b"other"
+    consumer.store_offsets(refused)
+    consumer.resume([TopicPartition("orders", 0)])
+    assert consumer.poll().value() == b"next"
+
+
+def test_signal_handler_that_raises_during_polls_skips_no_record(
+    topic: Topic, reader: Decryptor, service: Service
+) -> None:
+    def interrupt(_: int, frame: Any) -> None:
+        while frame and frame.f_code is not DecryptingConsumer.consume.__code__:
+            frame = frame.f_back
+        if frame:
+            raise TimeoutError
+
+    def wait_for_the_key_service() -> None:
+        if service.opened % 2:
+            signal.raise_signal(signal.SIGALRM)
+
+    received, interruptions = [], 0
+    former = signal.signal(signal.SIGALRM, interrupt)
+    try:
+        with DecryptingConsumer(topic.config, reader) as consumer:
+            consumer.assign([TopicPartition("orders", 0)])
+            for message in (b"a", b"b", b"c"):
+                service.says = lambda: None
+                topic.send(message)
+                service.says = wait_for_the_key_service
+                signal.setitimer(signal.ITIMER_REAL, 0.02)  # while the client waits for more
+                while message not in received:
+                    try:
+                        received += _values(consumer.consume(10, 0.1))
+                    except TimeoutError:  # not as the cause of a ValueDeserializationError
+                        interruptions += 1
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, former)
+    assert received == [b"a", b"b", b"c"] and interruptions >= 3
+
+
+def test_consumer_takes_the_clients_keyword_arguments(topic: Topic, start: Any) -> None:
+    topic.send(b"a", b"b")
+    logger = Mock()
+    options = {"logger": logger, "debug": "consumer", "enable.auto.offset.store": False}
+    consumer = start({"log_level": 7}, **options)
+    assert [consumer.poll(30).value() for _ in range(2)] == [b"a", b"b"]
+    consumer.close()
+    assert logger.log.called and topic.committed() == 0
+
+
+def test_key_deserializer_from_a_builder_is_used_and_closed(topic: Topic, start: Any) -> None:
+    topic.send(b"7")
+    deserializer = Mock(["__call__", "close"], side_effect=lambda key, _: int(key))
+    builder = Mock(build=lambda config, _: (deserializer, config))
+    consumer = start({"key.deserializer.builder": builder})
+    assert consumer.poll(30).key() == 7
+    consumer.close()
+    deserializer.close.assert_called_once()
+
+
+def test_client_is_of_the_class_that_a_tracing_agent_has_installed(
+    topic: Topic, start: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Traced(Consumer):
+        def poll(self, timeout: float) -> Any:
+            if (record := super().poll(timeout)) is not None:
+                seen.append(record.value())
+            return record
+
+    seen: list[bytes] = []
+    monkeypatch.setattr(confluent_kafka, "Consumer", Traced)
+    topic.send(b"canary")
+    assert start().poll(30).value() == b"canary"
+    assert len(seen) == 1 and b"canary" not in seen[0]
+
+
+def test_dropped_consumer_is_destroyed_without_a_garbage_collection(
+    topic: Topic, reader: Decryptor
+) -> None:
+    consumer = DecryptingConsumer(topic.config, reader)
+    consumer.subscribe(["orders"], on_assign=print)
+    dropped = weakref.ref(consumer._delivery)
+    del consumer
+    assert dropped() is None
 
 
 def test_record_whose_key_cannot_be_deserialized_is_kept(topic: Topic, start: Any) -> None:
@@ -316,6 +469,12 @@ def test_consumer_refuses_wrong_arguments(reader: Decryptor) -> None:
         DecryptingConsumer({}, reader, parse)
     with pytest.raises(TypeError, match="use AsyncDecryptingConsumer"):
         DecryptingDeserializer(reader, parse, config=SAFE)
+    with DecryptingConsumer({"group.id": "billing", "log_level": 0}, reader) as consumer:
+        with pytest.raises(ValueError, match="num_messages must be between 0 and 1000000"):
+            consumer.consume(-1)
+        with pytest.raises(TypeError, match="on_lost expects a callable"):
+            consumer.subscribe(["orders"], on_lost="log")
+        assert consumer.consume(0) == []
 
 
 def test_package_is_imported_without_confluent_kafka() -> None:

@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 from confluent_kafka import (
     Consumer,
-    DeserializingConsumer,
     KafkaError,
     Producer,
     TopicPartition,
@@ -35,6 +34,7 @@ from strongbox_messages import (
 )
 from strongbox_messages.custody.age import Age
 from strongbox_messages.custody.protocol import DamagedError, UnavailableError
+from strongbox_messages.delivery import Delivery
 
 PROJECT = Path(__file__).parents[3]
 PAGES = ("docs/messages.md", "docs/messages-python.md", "libraries/python/README.md")
@@ -108,7 +108,7 @@ def _committed(broker: str) -> int:
 @pytest.fixture
 def without_a_group(monkeypatch: pytest.MonkeyPatch) -> None:
     """Assign partitions in place of a subscription, as joining a group takes seconds."""
-    for client in (DeserializingConsumer, AIOConsumer):
+    for client in (Delivery, AIOConsumer):
         monkeypatch.setattr(client, "subscribe", lambda self, topics: self.assign(_places(*topics)))
 
 

@@ -13,6 +13,7 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.error import ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
+from conftest import decode_async
 
 from strongbox_messages import (
     AsyncEncryptingSerializer,
@@ -86,9 +87,10 @@ def test_inner_deserializer_failure_is_raised_without_plaintext(
     async def parse_later(message: bytes, _: Any) -> Any:
         return parse(message)
 
-    with pytest.raises(kind) as raised:
-        asyncio.run(ValueDeserializer(reader, parse_later).call_async(value, CONTEXT))
-    _assert_no_plaintext(raised.value)
+    with pytest.raises(ValueDeserializationError) as wrapped:
+        asyncio.run(decode_async(reader, parse_later, value))
+    assert isinstance(wrapped.value.exception, kind)
+    _assert_no_plaintext(wrapped.value.exception)
 
 
 @pytest.mark.parametrize(("render", "kind"), FAILURES)

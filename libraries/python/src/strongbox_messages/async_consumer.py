@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
-import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextvars import Context
+from functools import partial
 from typing import Any
 
 from confluent_kafka.aio import AsyncDeserializingConsumer
-from confluent_kafka.error import KeyDeserializationError, ValueDeserializationError
-from confluent_kafka.serialization import MessageField, SerializationContext
+from confluent_kafka.aio._common import ReentryContext
 
 from strongbox_messages.consumer import to_polled_record
 from strongbox_messages.consumer_config import build_client_config, stores_offsets_itself
 from strongbox_messages.delivery import DECODING_ERRORS, Decoded, Delivery
 from strongbox_messages.reader import Decryptor
-from strongbox_messages.serialization import Inner, ValueDeserializer
+from strongbox_messages.record_decoder import RecordDecoder
+from strongbox_messages.serialization import Inner
 
-_ENDLESS_POLL_STEP = 1.0  # seconds; `close` has to wait for the poll of a cancelled task
+_EXECUTOR_OPTIONS = ("executor", "max_workers")
+# After these, every record is still held or has been returned.
+_HARMLESS_ERRORS = (*DECODING_ERRORS, asyncio.CancelledError)
 
 
 class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
@@ -34,7 +36,7 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
                     print(record.value())
 
     :param inner: may be synchronous or asynchronous.
-    :param options: for ``AsyncDeserializingConsumer``, such as ``executor``.
+    :param options: ``executor`` and ``max_workers``, as for ``AIOConsumer``, or more of *config*.
     """
 
     async def __init__(  # type: ignore[misc]
@@ -44,68 +46,101 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
         inner: Inner | None = None,
         **options: Any,
     ) -> None:
-        self._deserialize_value = ValueDeserializer(decryptor, inner)
-        client_config = build_client_config(config, self._deserialize_value)
-        await super().__init__(client_config, **options)
-        self._delivery = Delivery(self._consumer, not stores_offsets_itself(config))
+        self._decoder = RecordDecoder(decryptor, inner)
+        executor = {name: options.pop(name) for name in _EXECUTOR_OPTIONS if name in options}
+        await super().__init__(build_client_config(config, options, self._decoder), **executor)
+        self._decoder.key_deserializer = self._key_deserializer
+        stores_offsets = not stores_offsets_itself({**config, **options})
+        self._delivery = Delivery(self._consumer, self, stores_offsets)
         self._consumer = self._delivery  # type: ignore[assignment]  # for the inherited methods
         self._reading = asyncio.Lock()  # another task must not pass a record that waits for its key
-        self._fetching: asyncio.Future[list[Any]] | None = None
+        self._calling = asyncio.Lock()  # for `Delivery`; free during that wait
+        self._running_call: int | None = None
+        self._fetching: asyncio.Future[bool] | None = None
 
     async def poll(self, timeout: float = -1) -> Any:
         """Return the next record, or None; see `DecryptingConsumer.poll`."""
-        return to_polled_record(await self.consume(1, timeout))
+        try:
+            return to_polled_record(await self._read(1, timeout))
+        except _HARMLESS_ERRORS:
+            raise
+        except BaseException:  # here, as a signal's handler may raise up to the last call
+            self._delivery.was_interrupted = True
+            raise
 
     async def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Any]:
         """Return up to *num_messages* records; see `DecryptingConsumer.consume`."""
+        try:
+            return await self._read(num_messages, timeout)
+        except _HARMLESS_ERRORS:
+            raise
+        except BaseException:
+            self._delivery.was_interrupted = True
+            raise
+
+    async def __aexit__(self, error_type: object = None, *_: object) -> None:
+        try:
+            if error_type is None and not self._closed:
+                await self._call(self._delivery.finish_exhausted_batch)
+        finally:
+            await self.close()
+
+    async def _read(self, count: int, timeout: float) -> list[Any]:
         async with self._reading:
-            step = _ENDLESS_POLL_STEP if timeout < 0 else timeout
-            records = await self._fetch(num_messages, step)
-            while timeout < 0 and num_messages and not records:
-                records = await self._fetch(num_messages, step)
-            decoded: list[Decoded] = []
-            for record in records:
-                try:
-                    decoded.append(await self._decode(record))
-                except DECODING_ERRORS as error:
-                    self._delivery.raise_if_first(error, decoded)
-                    break
+            if self._fetching:  # of a cancelled poll; it may have a callback's exception
+                await self._wait_for_fetch(self._fetching)
+            poll = self._delivery.plan_poll(count, timeout)
+            while True:
+                self._fetching = await self._start(partial(self._delivery.fetch, poll))
+                is_ready = await self._wait_for_fetch(self._fetching)
+                # A seek in another task may take the records away while they are decrypted.
+                if is_ready and ((batch := await self._decode_held(count)) or poll.is_over()):
+                    return batch
+
+    async def _decode_held(self, count: int) -> list[Any]:
+        decoded: list[Decoded] = []
+        for record in self._delivery.list_held(count):
+            try:
+                decoded.append(await self._decoder.decode_async(record))
+            except DECODING_ERRORS as error:
+                async with self._calling:
+                    self._delivery.raise_if_next(error, record)
+                break
+        async with self._calling:
             return self._delivery.deliver(decoded)
 
-    async def close(self) -> None:
-        """Commit and leave the group. During an exception, the last records count as unread."""
-        if sys.exc_info()[0]:
-            self._delivery.forget_delivered()
-        if self._fetching:
-            await asyncio.gather(self._fetching, return_exceptions=True)
-        await super().close()
-
-    async def _fetch(self, count: int, timeout: float) -> list[Any]:
-        if self._fetching:  # of a cancelled call: its thread cannot be stopped
-            await self._finish_fetch(self._fetching)
-        self._fetching = asyncio.ensure_future(self._call(self._delivery.fetch, count, timeout))
-        return await self._finish_fetch(self._fetching)
-
-    async def _finish_fetch(self, fetching: asyncio.Future[list[Any]]) -> list[Any]:
+    async def _wait_for_fetch(self, fetching: asyncio.Future[bool]) -> bool:
         await asyncio.wait([fetching])  # which does not cancel it
         self._fetching = None
         return fetching.result()
 
-    async def _decode(self, record: Any) -> Decoded:
-        if record.error() is not None:
-            return record, None, None
-        context = SerializationContext(record.topic(), MessageField.KEY, record.headers())
-        key = record.key()
-        if self._key_deserializer is not None:
-            try:
-                key = self._key_deserializer(key, context)
-                key = await key if inspect.isawaitable(key) else key
-            except Exception as error:
-                raise KeyDeserializationError(error, record) from error
-        context.field = MessageField.VALUE
-        position = record.partition(), record.offset()
+    async def _call(self, blocking_task: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        """Run a method of `Delivery`, after all earlier calls unless one's callback asks for it."""
+        if ReentryContext.current_id() == self._running_call:
+            return await super()._call(blocking_task, *args, **kwargs)
+        return await asyncio.shield(await self._start(partial(blocking_task, *args, **kwargs)))
+
+    async def _start[Result](self, call: Callable[[], Result]) -> asyncio.Future[Result]:
+        """Start a call in a thread. The next one waits for that, as a thread is not cancelled."""
+        # A task that an earlier callback created still has the identity of that callback's call.
+        identity = Context().run(ReentryContext.get_or_generate_id)
+
+        def run() -> Result:
+            with ReentryContext.active(identity):
+                return call()
+
+        await self._calling.acquire()
         try:
-            value = await self._deserialize_value.call_async(record.value(), context, *position)
-        except Exception as error:
-            raise ValueDeserializationError(error, record) from error
-        return record, key, value
+            if self._closed:
+                raise RuntimeError("Consumer closed")
+            self._running_call = identity
+            running = asyncio.get_running_loop().run_in_executor(self.executor, run)
+        except BaseException:
+            self._end_call()
+            raise
+        running.add_done_callback(self._end_call)
+        return running
+
+    def _end_call(self, *_: object) -> None:
+        self._running_call = None
+        self._calling.release()

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
+from functools import partial
 from threading import RLock
-from typing import Any
+from typing import Any, Self
 
-from confluent_kafka import DeserializingConsumer
-from confluent_kafka.error import ConsumeError, KeyDeserializationError, ValueDeserializationError
-from confluent_kafka.serialization import MessageField, SerializationContext
+import confluent_kafka
+from confluent_kafka import _serde_builder as serdes
+from confluent_kafka.error import ConsumeError
 
 from strongbox_messages.consumer_config import build_client_config, stores_offsets_itself
 from strongbox_messages.delivery import DECODING_ERRORS, Decoded, Delivery
 from strongbox_messages.reader import Decryptor
-from strongbox_messages.serialization import Inner, ValueDeserializer, check_synchronous
+from strongbox_messages.record_decoder import RecordDecoder
+from strongbox_messages.serialization import Inner, check_synchronous
 
 
 class DecryptingConsumer:
@@ -29,9 +30,9 @@ class DecryptingConsumer:
                 if (record := consumer.poll(1)) is not None:
                     print(record.value())
 
-    A record's offset is stored at the next `poll`, `consume`, ``commit`` or `close`. A record that
-    fails is read again, until the application passes it with
-    ``store_offsets(error.kafka_message)``.
+    A record's offset is stored only when the application polls again, commits or stores it, or
+    leaves the ``with`` block normally after a loop over its whole batch. A record that fails is
+    read again, until the application passes it with ``store_offsets(error.kafka_message)``.
 
     :param config: as for ``DeserializingConsumer``, without ``value.deserializer``. The default of
         ``auto.offset.reset`` is ``earliest``. With ``enable.auto.offset.store=false``, the
@@ -39,22 +40,36 @@ class DecryptingConsumer:
     :param inner: turns ``(bytes, context)`` into a message; omit it to get bytes. It never sees a
         tombstone (None), and only the record headers in ``strongbox.headers``, as brokers can
         change them. Its exceptions lose their text, which may quote the message.
+    :param options: more of *config*, as for ``Consumer``, such as ``logger``.
     """
 
     def __init__(
-        self, config: Mapping[str, Any], decryptor: Decryptor, inner: Inner | None = None
+        self,
+        config: Mapping[str, Any],
+        decryptor: Decryptor,
+        inner: Inner | None = None,
+        **options: Any,
     ) -> None:
-        self._deserialize_value = ValueDeserializer(decryptor, inner)
+        self._decoder = RecordDecoder(decryptor, inner)
         check_synchronous(inner)
-        client = DeserializingConsumer(build_client_config(config, self._deserialize_value))
-        self._deserialize_key = client._key_deserializer
-        self._delivery = Delivery(client, not stores_offsets_itself(config))
+        client_config = build_client_config(config, options, self._decoder)
+        specs, rest = serdes.pop_serde_props(
+            client_config, "key.deserializer", "value.deserializer"
+        )
+        deserializers, self._built_deserializers, rest = serdes.build_serdes(specs, rest)
+        self._decoder.key_deserializer = deserializers[0]
+        client = confluent_kafka.Consumer(rest)  # looked up now: tracing agents replace the class
+        resolver = serdes.SharedClusterIdResolver(client.cluster_id)
+        serdes.propagate_cluster_id_resolver(resolver, deserializers)
+        self._delivery = Delivery(client, self, not stores_offsets_itself({**config, **options}))
         self._reading = RLock()  # another thread must not pass a record that waits for its key
+        self._calling = RLock()  # for `Delivery`; free during that wait
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        return getattr(self._delivery, name)
+        attribute = getattr(self._delivery, name)
+        return partial(self._call, attribute) if callable(attribute) else attribute
 
     def poll(self, timeout: float = -1) -> Any:
         """Return the next record, or None after *timeout* seconds without one.
@@ -65,51 +80,67 @@ class DecryptingConsumer:
         :raises ConsumeError: for an error of the client or a broker.
         :raises StoppedError: when no record can be decrypted with these settings.
         """
-        return to_polled_record(self.consume(1, timeout))
+        try:
+            return to_polled_record(self._read(1, timeout))
+        except DECODING_ERRORS:
+            raise
+        except BaseException:  # here, as a signal's handler may raise up to the last call
+            self._delivery.was_interrupted = True
+            raise
 
     def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Any]:
         """Return up to *num_messages* records. The client's errors are among them.
 
         The list ends before a record that fails, and the next call raises as `poll` does.
         """
-        with self._reading:
-            decoded: list[Decoded] = []
-            for record in self._delivery.fetch(num_messages, timeout):
-                try:
-                    decoded.append(self._decode(record))
-                except DECODING_ERRORS as error:
-                    self._delivery.raise_if_first(error, decoded)
-                    break
-            return self._delivery.deliver(decoded)
+        try:
+            return self._read(num_messages, timeout)
+        except DECODING_ERRORS:
+            raise
+        except BaseException:
+            self._delivery.was_interrupted = True
+            raise
 
     def close(self) -> None:
-        """Commit and leave the group. During an exception, the last records count as unread."""
-        if sys.exc_info()[0]:
-            self._delivery.forget_delivered()
-        self._delivery.close()
+        """Leave the group. The last poll's records are read again, unless they were committed."""
+        self._call(self._delivery.close)
+        built, self._built_deserializers = self._built_deserializers, []
+        serdes.close_serdes(built)
 
-    def __enter__(self) -> DecryptingConsumer:
+    def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *exception: object) -> None:
-        self.close()
-
-    def _decode(self, record: Any) -> Decoded:
-        if record.error() is not None:
-            return record, None, None
-        context = SerializationContext(record.topic(), MessageField.KEY, record.headers())
-        key = record.key()
-        if self._deserialize_key is not None:
-            try:
-                key = self._deserialize_key(key, context)
-            except Exception as error:
-                raise KeyDeserializationError(error, record) from error
-        context.field = MessageField.VALUE
-        position = record.partition(), record.offset()
+    def __exit__(self, error_type: object, *_: object) -> None:
         try:
-            return record, key, self._deserialize_value(record.value(), context, *position)
-        except Exception as error:
-            raise ValueDeserializationError(error, record) from error
+            if error_type is None:
+                self._call(self._delivery.finish_exhausted_batch)
+        finally:
+            self.close()
+
+    def _call(self, method: Any, /, *arguments: Any, **options: Any) -> Any:
+        with self._calling:
+            return method(*arguments, **options)
+
+    def _read(self, count: int, timeout: float) -> list[Any]:
+        with self._reading:
+            poll = self._delivery.plan_poll(count, timeout)
+            while True:
+                with self._calling:
+                    is_ready = self._delivery.fetch(poll)
+                # A seek in another thread may take the records away while they are decrypted.
+                if is_ready and ((batch := self._decode_held(count)) or poll.is_over()):
+                    return batch
+
+    def _decode_held(self, count: int) -> list[Any]:
+        decoded: list[Decoded] = []
+        for record in self._delivery.list_held(count):
+            try:
+                decoded.append(self._decoder.decode(record))
+            except DECODING_ERRORS as error:
+                self._call(self._delivery.raise_if_next, error, record)
+                break
+        with self._calling:
+            return self._delivery.deliver(decoded)
 
 
 def to_polled_record(records: list[Any]) -> Any:

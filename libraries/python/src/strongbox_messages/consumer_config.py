@@ -19,8 +19,15 @@ def stores_offsets_itself(config: Mapping[str, Any]) -> bool:
     return str(config.get(_STORE)).lower() in ("false", "f", "0")
 
 
-def build_client_config(config: Mapping[str, Any], deserializer: object) -> dict[str, Any]:
-    """Return the configuration of the client inside a decrypting consumer."""
+def build_client_config(
+    config: Mapping[str, Any], options: Mapping[str, Any], deserializer: object
+) -> dict[str, Any]:
+    """Return the configuration of the client inside a decrypting consumer.
+
+    :param options: the consumer's keyword arguments, which override *config* as in the client.
+    """
+    _check_mapping(config)
+    config = {**config, **options}
     _check_group_consumer(config)
     if given := [name for name in config if name.startswith("value.deserializer")]:
         raise SettingsError(
@@ -39,6 +46,7 @@ def check_deserializer_config(config: Mapping[str, Any] | None) -> None:
             "DecryptingConsumer(config, decryptor, inner), or pass the consumer's configuration "
             "as config="
         )
+    _check_mapping(config)
     _check_group_consumer(config)
     # A share consumer cannot be created with this setting, so it also proves that this is none.
     if _RESET not in config:
@@ -55,11 +63,14 @@ def check_deserializer_config(config: Mapping[str, Any] | None) -> None:
         )
 
 
-def _check_group_consumer(config: Mapping[str, Any]) -> None:
+def _check_mapping(config: object) -> None:
     if not isinstance(config, Mapping):
         raise TypeError(
             f"config must be the consumer's configuration, a dict, not {type(config).__name__}"
         )
+
+
+def _check_group_consumer(config: Mapping[str, Any]) -> None:
     if shared := [name for name in config if name.startswith("share.")]:
         raise SettingsError(
             f"{shared[0]}: {_NO_SHARE_CONSUMERS}: use DecryptingConsumer in a consumer group"

@@ -1,27 +1,33 @@
-"""Keeps a confluent-kafka consumer's offsets behind the records that the application received.
+"""Keeps a confluent-kafka consumer's offsets behind the records that the application has finished.
 
-librdkafka stores a record's offset when it fetches the record, and commits it in the background.
-A record that then cannot be decrypted would be lost. So that storage is off, and a record passes
-through these states:
+The rule: a record's offset is stored only when the application polls again, commits or stores it,
+or leaves the consumer's ``with`` block normally after a loop over its whole batch.
 
-1. *Held*: fetched. The client is not polled while a record is held, so no later record passes it,
-   and no rebalance callback runs.
-2. *Delivered*: returned to the application.
-3. *Stored*: the application has come back, to poll, commit or close.
+librdkafka would store the offset when it fetches the record. So that storage is off, and a record
+passes through these states:
+
+1. *Held*: fetched, but not yet returned to the application.
+2. *Unfinished*: returned by the last poll.
+3. *Finished*: the application has moved on, as the rule says.
+
+A held or unfinished record is never just forgotten: the client seeks back to it, or loses its
+partition, whose next owner starts at the committed offset.
 """
 
 from __future__ import annotations
 
 import logging
+import weakref
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
-from itertools import islice
-from threading import Lock
-from time import sleep
+from itertools import chain, islice
+from math import inf
+from time import monotonic, sleep
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_INVALID, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.error import ConsumeError
 
 from strongbox_messages.errors import StoppedError
@@ -31,165 +37,348 @@ Decoded = tuple[Any, Any, Any]
 #: The errors that end a batch. Their record stays held.
 DECODING_ERRORS = (ConsumeError, StoppedError)
 
+_Partition = tuple[str, int]
+_Callback = Callable[[Any, list[TopicPartition]], object]
+
 RETRY_DELAY = 1.0  # seconds before a record that failed is fetched again
-# The client's methods after which held records may no longer be the next ones.
-_REPOSITIONING = frozenset(
-    ("assign", "incremental_assign", "incremental_unassign", "pause", "subscribe", "unassign",
-     "unsubscribe")
-)  # fmt: skip
+# Seconds that one poll of the client may wait. From 0.2, it waits on after a callback has raised,
+# and discards the record that arrives. Other threads' and tasks' calls wait this long at most.
+_LONGEST_WAIT = 0.19
+_MAX_BATCH = 1_000_000  # as in the client
 # The partition's next owner starts at its committed offset.
 _NOT_ASSIGNED = (KafkaError._STATE, KafkaError._UNKNOWN_PARTITION, KafkaError._PREV_IN_PROGRESS)
 
 _log = logging.getLogger("strongbox_messages")
 
 
+@dataclass(slots=True)
+class Poll:
+    """Returns up to *count* records, and waits until it has *enough* or the deadline has come."""
+
+    count: int
+    enough: int
+    deadline: float
+
+    def is_over(self) -> bool:
+        """Return whether no time is left to wait. The client counts whole milliseconds."""
+        return not self.count or self.deadline - monotonic() < 0.001
+
+
+class Batch(list[Any]):
+    """The records of one poll. It knows whether the latest loop over them reached the end."""
+
+    is_exhausted = False
+
+    def __iter__(self) -> Iterator[Any]:
+        self.is_exhausted = False
+        yield from super().__iter__()
+        self.is_exhausted = True
+
+
 class Delivery:
-    """Wraps a consumer whose ``enable.auto.offset.store`` is off, and has its other methods.
+    """Wraps a client whose ``enable.auto.offset.store`` is off, and has its other methods.
 
-    Only one thread at a time may call `fetch`.
+    Its consumer must make one call at a time, apart from those that the client's callbacks make.
 
+    :param consumer: what rebalance callbacks get in place of the client.
     :param stores_offsets: false if the application stores them itself.
     """
 
-    def __init__(self, client: Any, stores_offsets: bool) -> None:
+    def __init__(self, client: Any, consumer: object, stores_offsets: bool) -> None:
         self._client, self._stores_offsets = client, stores_offsets
-        self._lock = Lock()  # never held during a call of the client, whose callbacks return here
+        self._consumer = weakref.ref(consumer)  # one that is dropped must leave its group at once
         self._held: deque[Any] = deque()
-        self._delivered: dict[tuple[str, int], Any] = {}  # each partition's last record
-        self._failed: Any = None
+        self._unfinished: list[Any] = []
+        self._batch = Batch()
+        # By partition: where the client continues if no record is held or unfinished, the last
+        # record that failed, and the last offset that the application stored or committed.
+        self._next: dict[_Partition, int] = {}
+        self._failed: dict[_Partition, Any] = {}
+        self._named: dict[_Partition, int] = {}
+        #: Set by any poll that an exception ends, unless it is one of `DECODING_ERRORS`.
+        self.was_interrupted = False
+        self._is_closing = False
 
     def __getattr__(self, name: str) -> Any:
-        method = getattr(self._client, name)
-        return partial(self._reposition, method) if name in _REPOSITIONING else method
+        return getattr(self._client, name)
 
-    def fetch(self, count: int, timeout: float) -> list[Any]:
-        """Return up to *count* of the next records, and hold them until `deliver`."""
-        self._store_delivered()
-        if self._is_blocked():
-            _log.warning(
-                "topic %s, partition %s, offset %s: this record failed, and is read again. To "
-                "continue after it, call store_offsets(error.kafka_message)",
-                *_partition_of(self._failed),
-                self._failed.offset(),
-            )
-            sleep(RETRY_DELAY)
-            self._rewind()  # so that rebalances and other partitions continue
-        if not self._held:
-            # Not the client's own methods, which may deserialize.
-            if count == 1:
-                record = Consumer.poll(self._client, timeout)
-                records = [] if record is None else [record]
-            else:
-                records = Consumer.consume(self._client, count, timeout)
-            with self._lock:
-                self._held.extend(records)
-        with self._lock:
-            return list(islice(self._held, count))
+    def plan_poll(self, count: int, timeout: float) -> Poll:
+        """Return the limits of a poll. If an earlier one left records, it waits for no more."""
+        if not 0 <= count <= _MAX_BATCH:
+            raise ValueError(f"num_messages must be between 0 and {_MAX_BATCH}, not {count}")
+        return Poll(
+            count, 1 if self._held else count, inf if timeout < 0 else monotonic() + timeout
+        )
 
-    def deliver(self, decoded: Iterable[Decoded]) -> list[Any]:
-        """Return the records for the application, except those rewound since `fetch`."""
-        records = []
-        with self._lock:
-            for record, key, value in decoded:
-                if not self._held or self._held[0] is not record:
-                    break
-                self._held.popleft()
-                if record.error() is None:
-                    record.set_key(key)
-                    record.set_value(value)
-                    if self._stores_offsets:
-                        self._delivered[_partition_of(record)] = record
-                records.append(record)
-        return records
+    def fetch(self, poll: Poll) -> bool:
+        """Finish the last poll's records, and hold more. Return false to be called again."""
+        try:
+            self._finish()
+            if self._failed and self._held:
+                self._clear_blockage(self._held[0], poll)
+            return self._fill(poll)
+        except BaseException:
+            self.was_interrupted = True
+            raise
 
-    def raise_if_first(self, error: BaseException, decoded: Sequence[Decoded]) -> None:
-        """Raise one of `DECODING_ERRORS`, unless records before it are to be delivered first.
+    def list_held(self, count: int) -> list[Any]:
+        """Return the next records, which stay held until `deliver`."""
+        return list(islice(self._held, count))
+
+    def deliver(self, decoded: Iterable[Decoded]) -> Batch:
+        """Return the records for the application, except those rewound since `list_held`."""
+        self._batch = batch = Batch()
+        held = self._held
+        for record, key, value in decoded:
+            if not held or held[0] is not record:
+                break
+            if record.error() is None:
+                self._unfinished.append(record)  # first, as a signal's handler may raise anywhere
+                record.set_key(key)
+                record.set_value(value)
+            batch.append(held.popleft())
+        return batch
+
+    def raise_if_next(self, error: BaseException, record: Any) -> None:
+        """Raise one of `DECODING_ERRORS`, unless its record is not the next one to deliver.
 
         The application may pass a record for which it gets a `ConsumeError`.
         """
-        if decoded:
+        if not self._held or self._held[0] is not record or self._is_passed(record):
             return
         if isinstance(error, ConsumeError):
-            self._failed = error.kafka_message
+            self._named.pop(_partition_of(record), None)  # only a later call passes it
+            self._failed[_partition_of(record)] = record
         raise error
 
-    def forget_delivered(self) -> None:
-        """Do not store the offsets of the records that were returned last."""
-        with self._lock:
-            self._delivered = {}
+    def finish_exhausted_batch(self) -> None:
+        """Finish the last poll's records if the application has looped over all of them."""
+        if self._batch.is_exhausted:
+            self._finish()
 
     def store_offsets(self, message: Any = None, offsets: Any = None) -> None:
-        """Store offsets, as the client does. An offset after a record that failed passes it."""
-        self._store_delivered()
+        """Store these offsets and no others. An offset after a record that failed passes it."""
         self._client.store_offsets(**_given(message=message, offsets=offsets))
-        self._pass_failed(message, offsets)
+        self._note_named(message, offsets)
 
-    def commit(self, message: Any = None, offsets: Any = None, **options: Any) -> Any:
-        """Commit, as the client does. An offset after a record that failed passes it."""
-        self._store_delivered()
-        result = self._client.commit(**_given(message=message, offsets=offsets), **options)
-        self._pass_failed(message, offsets)
+    def commit(self, message: Any = None, offsets: Any = None, *more: Any, **options: Any) -> Any:
+        """Commit these offsets as `store_offsets` stores them, or else all returned records."""
+        if message is None and offsets is None:
+            self._finish()
+        result = self._client.commit(message, offsets, *more, **options)
+        self._note_named(message, offsets)
         return result
 
     def position(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
         """Return the offset of the next record that the application gets, for each partition."""
-        held = self._find_first_held()
-        positions = self._client.position(partitions)
-        return [held.get((item.topic, item.partition), item) for item in positions]
+        self._recover()
+        first_held = _find_first_offsets(self._held)
+        positions = []
+        for item in self._client.position(partitions):
+            partition = item.topic, item.partition
+            if partition in first_held:
+                item = TopicPartition(*partition, first_held[partition])
+            # The client has no position after a seek, and passes over its queue while it closes.
+            elif item.offset < 0 or self._is_closing:
+                item = TopicPartition(*partition, self._next.get(partition, OFFSET_INVALID))
+            positions.append(item)
+        return positions
 
     def seek(self, partition: TopicPartition) -> None:
-        """Continue at this offset, as the client does."""
-        self._reposition(self._client.seek, partition)
-        with self._lock:  # the application may seek back because it failed to process them
-            self._delivered.pop((partition.topic, partition.partition), None)
+        """Continue at this offset. The partition's unfinished records are not stored."""
+        self._restart(_to_partitions([partition]))
+        self._client.seek(partition)
+
+    def pause(self, partitions: list[TopicPartition]) -> None:
+        """Return no records of these partitions until ``resume``."""
+        self._recover()
+        self._rewind(_to_partitions(partitions))
+        self._client.pause(partitions)
+
+    def assign(self, partitions: list[TopicPartition]) -> None:
+        """Replace the assignment. Unfinished records are not stored."""
+        self._restart(self._list_known())
+        self._client.assign(partitions)
+
+    def unassign(self) -> None:
+        """Remove the assignment. Unfinished records are not stored."""
+        self._restart(self._list_known())
+        self._client.unassign()
+
+    def incremental_unassign(self, partitions: list[TopicPartition]) -> None:
+        """Remove these partitions. Their unfinished records are not stored."""
+        self._restart(_to_partitions(partitions))
+        self._client.incremental_unassign(partitions)
+
+    def subscribe(
+        self,
+        topics: list[str],
+        on_assign: _Callback | None = None,
+        on_revoke: _Callback | None = None,
+        on_lost: _Callback | None = None,
+    ) -> None:
+        """Subscribe, as the client does."""
+        given = _given(on_assign=on_assign, on_revoke=on_revoke, on_lost=on_lost)
+        callbacks = {"on_revoke": None} | given
+        for name, callback in given.items():
+            if not callable(callback):
+                raise TypeError(f"{name} expects a callable")
+        for name, callback in callbacks.items():
+            is_leaving = name != "on_assign"
+            callbacks[name] = partial(
+                Delivery._rebalance, weakref.proxy(self), callback, is_leaving
+            )
+        self._client.subscribe(topics, **callbacks)
+
+    def unsubscribe(self) -> None:
+        """Leave the group. Unfinished records are not stored."""
+        self._restart(self._list_known())
+        self._client.unsubscribe()
 
     def close(self) -> None:
-        """Store the offsets of the delivered records, and close the client."""
+        """Close the client. Unfinished records are not stored, whatever a callback commits."""
+        self._is_closing, self.was_interrupted = True, False
+        for record in reversed(self._unfinished):
+            partition = _partition_of(record)
+            if record.offset() >= self._named.get(partition, 0):
+                self._held.appendleft(record)
+            else:
+                self._next[partition] = max(self._next.get(partition, 0), record.offset() + 1)
+        self._unfinished = []
         try:
-            self._store_delivered()
-            self._rewind()  # a callback may commit the client's own position
-        finally:
             self._client.close()
+        finally:
+            self._held.clear()
 
-    def _is_blocked(self) -> bool:
-        with self._lock:
-            return bool(self._held) and self._held[0] is self._failed
+    def _fill(self, poll: Poll) -> bool:
+        """Poll single records, as an exception in the client discards all that it has gathered."""
+        wait_until = min(poll.deadline, monotonic() + _LONGEST_WAIT)
+        while len(self._held) < poll.count:
+            wait = wait_until - monotonic() if len(self._held) < poll.enough else 0
+            if (record := self._client.poll(max(wait, 0))) is None:
+                return len(self._held) >= poll.enough or poll.is_over()
+            if self._failed and self._is_passed(record):
+                self._skip_passed(record)
+            else:
+                self._held.append(record)
+        return True
 
-    def _pass_failed(self, message: Any, offsets: Any) -> None:
-        ends = {(item.topic, item.partition): item.offset for item in offsets or ()}
+    def _finish(self) -> None:
+        if self.was_interrupted:
+            self._recover()
+        last_records = {(it.topic(), it.partition()): it for it in self._unfinished}
+        for partition, record in last_records.items():
+            self._next[partition] = record.offset() + 1
+            if self._stores_offsets:
+                _call_if_assigned(self._client.store_offsets, record)
+        self._unfinished = []
+
+    def _recover(self) -> None:
+        """Fetch again what an interrupted poll took from the client, and may not have returned."""
+        if not self.was_interrupted:
+            return
+        self._take_back({*map(_partition_of, self._unfinished)})
+        assignment = self._client.assignment()
+        held = {_partition_of(it): it.offset() + 1 for it in self._held if it.error() is None}
+        expected = self._next | held
+        self._release(expected.keys() - _to_partitions(assignment))  # if `_rebalance` could not
+        for item in self._client.position(assignment):
+            partition = item.topic, item.partition
+            if item.offset > 0 and item.offset != expected.get(partition):
+                # The discarded record, or a transaction's marker, which the client passes again.
+                self._seek_back(partition, item.offset - 1)
+        self.was_interrupted = False
+
+    def _rebalance(
+        self, callback: _Callback | None, is_leaving: bool, _: object, items: list[TopicPartition]
+    ) -> None:
+        partitions = _to_partitions(items)  # the callback may change its list
+        try:
+            if callback is not None:
+                callback(self._consumer(), items)
+        finally:
+            if is_leaving:
+                self._release(partitions)
+
+    def _release(self, partitions: Collection[_Partition]) -> None:
+        """Leave these partitions' held records to their next owner."""
+        self._drop_held(partitions)
+        for partition in partitions:
+            self._next.pop(partition, None)
+
+    def _is_passed(self, record: Any) -> bool:
+        partition = _partition_of(record)
+        failed = self._failed.get(partition)
+        if failed is None or record.error() is not None:
+            return False
+        return bool(failed.offset() == record.offset() < self._named.get(partition, 0))
+
+    def _skip_passed(self, record: Any) -> None:
+        self._next[_partition_of(record)] = record.offset() + 1
+        del self._failed[_partition_of(record)]
+
+    def _clear_blockage(self, first_held: Any, poll: Poll) -> None:
+        """If this record has failed, skip it if it was passed, or else fetch it again later."""
+        partition = _partition_of(first_held)
+        is_blocking = self._failed.get(partition) is first_held
+        if self._is_passed(first_held):
+            self._skip_passed(self._held.popleft())
+        elif is_blocking:
+            _log.warning(
+                "topic %s, partition %s, offset %s: this record failed, and is read again. To "
+                "continue after it, call store_offsets(error.kafka_message)",
+                *partition,
+                first_held.offset(),
+            )
+            sleep(RETRY_DELAY)
+            poll.deadline += RETRY_DELAY
+            self._rewind({partition})  # so that other partitions continue
+
+    def _note_named(self, message: Any, offsets: Any) -> None:
+        for item in offsets or ():
+            if item.offset >= 0:
+                self._named[item.topic, item.partition] = item.offset
         if message is not None:
-            ends[_partition_of(message)] = message.offset() + 1
-        with self._lock:
-            failed = self._failed
-            is_next = bool(self._held) and self._held[0] is failed
-            if is_next and ends.get(_partition_of(failed), -1) > failed.offset():
-                self._held.popleft()
+            self._named[_partition_of(message)] = message.offset() + 1
 
-    def _store_delivered(self) -> None:
-        with self._lock:
-            delivered, self._delivered = self._delivered, {}
-        for record in delivered.values():
-            _call_if_assigned(self._client.store_offsets, record)
+    def _list_known(self) -> set[_Partition]:
+        records = chain(self._unfinished, self._held)
+        return {*map(_partition_of, records), *self._next, *self._failed, *self._named}
 
-    def _reposition(self, method: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
-        self._rewind()
-        return method(*arguments, **options)
+    def _restart(self, partitions: Collection[_Partition]) -> None:
+        """Forget these partitions, before the application moves or removes them."""
+        self._recover()
+        self._take_back(partitions)
+        for known in (self._next, self._failed, self._named):
+            for partition in partitions:
+                known.pop(partition, None)
 
-    def _rewind(self) -> None:
-        """Have the client fetch the held records again."""
-        first_held = self._find_first_held()
-        for first in first_held.values():
-            _call_if_assigned(self._client.seek, first)
-        with self._lock:
-            # A poll in another thread may just have returned with its first records.
-            self._held = deque(it for it in self._held if _partition_of(it) not in first_held)
+    def _take_back(self, partitions: Collection[_Partition]) -> None:
+        """Have the client fetch these partitions' unfinished and held records again."""
+        self._rewind(partitions, self._unfinished)
+        self._unfinished = [it for it in self._unfinished if _partition_of(it) not in partitions]
 
-    def _find_first_held(self) -> dict[tuple[str, int], TopicPartition]:
-        with self._lock:
-            records = [record for record in self._held if record.error() is None]
-        records.sort(key=lambda record: record.offset(), reverse=True)
-        offsets = {_partition_of(record): record.offset() for record in records}
-        return {partition: TopicPartition(*partition, at) for partition, at in offsets.items()}
+    def _rewind(self, partitions: Collection[_Partition], earlier: Sequence[Any] = ()) -> None:
+        """Have the client fetch these partitions' held records again, and the *earlier* ones."""
+        for partition, offset in _find_first_offsets(chain(earlier, self._held)).items():
+            if partition in partitions:
+                self._seek_back(partition, offset)
+        self._drop_held(partitions)
+
+    def _seek_back(self, partition: _Partition, offset: int) -> None:
+        self._next[partition] = offset
+        _call_if_assigned(self._client.seek, TopicPartition(*partition, offset))
+
+    def _drop_held(self, partitions: Collection[_Partition]) -> None:
+        self._held = deque(it for it in self._held if _partition_of(it) not in partitions)
+
+
+def _find_first_offsets(records: Iterable[Any]) -> dict[_Partition, int]:
+    offsets: dict[_Partition, int] = {}
+    for record in records:
+        if record.error() is None:
+            offsets.setdefault(_partition_of(record), record.offset())
+    return offsets
 
 
 def _call_if_assigned(method: Callable[[Any], None], position: Any) -> None:
@@ -200,8 +389,12 @@ def _call_if_assigned(method: Callable[[Any], None], position: Any) -> None:
             raise
 
 
-def _partition_of(record: Any) -> tuple[str, int]:
+def _partition_of(record: Any) -> _Partition:
     return record.topic(), record.partition()
+
+
+def _to_partitions(items: Iterable[TopicPartition]) -> set[_Partition]:
+    return {(item.topic, item.partition) for item in items}
 
 
 def _given(**arguments: Any) -> dict[str, Any]:

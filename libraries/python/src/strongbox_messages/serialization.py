@@ -134,40 +134,26 @@ class ValueDeserializer(_Wrapper):
         super().__init__(inner)
         self._decryptor = decryptor
 
-    def __call__(self, value: Any, context: Any = None, *position: int) -> Any:
+    def __call__(self, value: Any, context: Any = None) -> Any:
         """Return the message, or None for a tombstone. Raises as `Decryptor.decrypt` does, but
         `StoppedError` for a topic that the settings do not cover.
-
-        :param position: the record's partition and offset, for errors.
         """
-        topic = self._check_topic(context)
-        return self._call_inner(self._decryptor.decrypt(value, topic, *position), context)
-
-    async def call_async(self, value: Any, context: Any, *position: int) -> Any:
-        """Do the same without blocking the event loop; *inner* may be asynchronous."""
-        topic = self._check_topic(context)
-        result = self._call_inner(
-            await self._decryptor.decrypt_async(value, topic, *position), context, is_awaited=True
-        )
-        return await result if inspect.iscoroutine(result) else result
-
-    def _check_topic(self, context: Any) -> str:
-        """Return the context's topic; raise `StoppedError` if the settings do not cover it."""
-        topic = self._topic_of(context)
         try:
-            self._decryptor._for_topic(topic)
+            message = self._decryptor.decrypt(value, self._topic_of(context))
         except SettingsError as error:  # the client would blame the record
             raise StoppedError(str(error)) from None
-        return topic
+        try:
+            return self._call_inner(message, copy.copy(context))
+        finally:
+            del message  # error trackers record local variables
 
     def _call_inner(self, message: bytes | None, context: Any, is_awaited: bool = False) -> Any:
-        """Deserialize a message, with only the record headers that the settings list."""
+        """Deserialize a message. *context* keeps only the record headers that the settings list."""
         if message is None or self._inner is None:
             return message
         topic = self._decryptor._for_topic(context.topic)
         headers = getattr(context, "headers", None) or ()
         headers = list(headers.items() if isinstance(headers, Mapping) else headers)
-        context = copy.copy(context)
         context.headers = [(name, value) for name, value in headers if name in topic.headers]
         advise = partial(_describe_removed_headers, headers, topic)
         try:
