@@ -3,26 +3,35 @@
 Run ``python bench.py`` with `aws-encryption-sdk` and `tink` installed; a missing library is
 skipped. It counts CPU time, so other load has little effect. All wrapping keys are local, so the
 latency of a key service is excluded, although Tink would call it for each message.
-The consumers read from librdkafka's mock broker, and only the application's thread is counted.
+The consumers read from librdkafka's mock broker, whose threads and librdkafka's are not counted.
 """
 
 from __future__ import annotations
 
+import asyncio
 import os
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import DeserializingConsumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
-from strongbox_messages import DecryptingConsumer, Decryptor, Encryptor, signing_key
+from strongbox_messages import (
+    AsyncDecryptingConsumer,
+    DecryptingConsumer,
+    Decryptor,
+    Encryptor,
+    signing_key,
+)
 from strongbox_messages.custody import age
 
 SIZES = (100, 1024)  # bytes
 ROUNDS, SECONDS = 8, 0.2
 RECORDS = 3000  # the mock broker keeps 5 MB of a partition
+BATCH = 500
 
 Bench = tuple[str, Callable[[bytes], bytes], Callable[[bytes], bytes]]
 
@@ -131,35 +140,74 @@ def benches() -> Iterator[Bench]:
             print(f"left out: {error.name} is not installed")
 
 
-def poll_rate(consumer: Any) -> float:
-    """Return the records that a new consumer polls per second of this thread's CPU time."""
+def read_rate(consumer: Any, count: int, decrypt: Callable[[bytes], bytes] | None = None) -> float:
+    """Return the records that a new consumer reads per second of this thread's CPU time.
+
+    :param count: the records in each batch, or 1 for ``poll``.
+    """
     consumer.assign([TopicPartition("orders", 0, 0)])
     consumer.poll(30)  # connects, and unwraps the key
     start = time.thread_time()
-    for _ in range(RECORDS - 1):
-        if consumer.poll(30) is None:
-            raise SystemExit("the mock broker returned too few records")
+    for _ in range(RECORDS // count):
+        for record in consumer.consume(count, 30) if count > 1 else [consumer.poll(30)]:
+            if decrypt:
+                decrypt(record.value())
     used = time.thread_time() - start
+    assert consumer.position([TopicPartition("orders", 0)])[0].offset == RECORDS + 1
     consumer.close()
-    return (RECORDS - 1) / used
+    return RECORDS / used
 
 
-def compare_consumers(size: int) -> None:
-    """Print the rate of `DecryptingConsumer`, and of a consumer that decrypts nothing."""
-    writer, reader = make_writer_and_reader()
+async def read_rate_async(config: dict[str, Any], reader: Decryptor, count: int) -> float:
+    """Return the same for `AsyncDecryptingConsumer`, with the CPU time of its worker thread."""
+    with ThreadPoolExecutor(1) as worker:
+
+        def clock() -> float:
+            return time.thread_time() + worker.submit(time.thread_time).result()
+
+        consumer = await AsyncDecryptingConsumer(config, reader, executor=worker)
+        await consumer.assign([TopicPartition("orders", 0, 0)])
+        await consumer.poll(30)
+        start = clock()
+        for _ in range(RECORDS // count):
+            await (consumer.consume(count, 30) if count > 1 else consumer.poll(30))
+        used = clock() - start
+        assert (await consumer.position([TopicPartition("orders", 0)]))[0].offset == RECORDS + 1
+        await consumer.close()
+    return RECORDS / used
+
+
+def fill_topic(size: int, encrypt: Callable[[bytes], bytes]) -> tuple[Producer, dict[str, Any]]:
+    """Return a mock broker's owner, and a consumer's configuration for it."""
     producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})
     (broker,) = producer.list_topics("orders", 30).brokers.values()
-    for _ in range(RECORDS):
-        producer.produce("orders", writer.encrypt(os.urandom(size), "orders"), partition=0)
+    for _ in range(RECORDS + 1):
+        producer.produce("orders", encrypt(os.urandom(size)), partition=0)
     producer.flush(30)
     config = {"bootstrap.servers": f"{broker.host}:{broker.port}", "group.id": "bench"}
-    consumers: dict[str, Callable[[], object]] = {
-        "DecryptingConsumer": lambda: DecryptingConsumer(config, reader),
-        "DeserializingConsumer": lambda: DeserializingConsumer(config),
+    return producer, config | {"enable.auto.commit": False, "log_level": 0}
+
+
+def compare_consumers(size: int, peers: list[Bench]) -> None:
+    """Print the consumers' rates, and those of a plain consumer with and without a peer."""
+    writer, reader = make_writer_and_reader()
+    _owner, config = fill_topic(size, lambda value: writer.encrypt(value, "orders"))
+    consumers: dict[str, Callable[[int], float]] = {
+        "DecryptingConsumer": lambda count: read_rate(DecryptingConsumer(config, reader), count),
+        "AsyncDecryptingConsumer": lambda count: asyncio.run(
+            read_rate_async(config, reader, count)
+        ),
+        "Consumer": lambda count: read_rate(Consumer(config), count),
     }
-    for name, make in consumers.items():
-        best = max(poll_rate(make()) for _ in range(ROUNDS))
-        print(f"poll    {size:5} B  {name:22}{best:9,.0f}/s")
+    for name, encrypt, decrypt in peers:
+        topic = fill_topic(size, encrypt)
+        consumers[f"Consumer, {name}"] = lambda count, topic=topic, decrypt=decrypt: read_rate(
+            Consumer(topic[1]), count, decrypt
+        )
+    for what, count in (("poll", 1), ("consume", BATCH)):
+        rounds = [[measure(count) for measure in consumers.values()] for _ in range(ROUNDS)]
+        for name, rates in zip(consumers, zip(*rounds, strict=True), strict=True):
+            print(f"{what:7} {size:5} B  {name:32}{max(rates):9,.0f}/s")
 
 
 def main() -> None:
@@ -177,7 +225,7 @@ def main() -> None:
                     f"{what} {size:5} B  {name:22}{a_second:9,.0f}/s, {first / a_second:5.1f} "
                     f"times as long, +{len(values[name]) - size} B"
                 )
-        compare_consumers(size)
+        compare_consumers(size, found[1:])
 
 
 if __name__ == "__main__":
