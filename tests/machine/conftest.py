@@ -103,8 +103,11 @@ def broker(libs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Bro
 
 
 @contextmanager
-def running(libs: Path, folder: Path) -> Iterator[Broker]:
-    """Run a single-node KRaft cluster on loopback until the block ends."""
+def running(libs: Path, folder: Path, overrides: str = "") -> Iterator[Broker]:
+    """Run a single-node KRaft cluster on loopback until the block ends.
+
+    :param overrides: lines that are appended to its properties.
+    """
     address, guarded, controller = (f"127.0.0.1:{port}" for port in free_ports(3))
     settings = folder / "server.properties"
     settings.write_text(f"""
@@ -126,6 +129,7 @@ offsets.topic.num.partitions = 1
 transaction.state.log.replication.factor = 1
 transaction.state.log.min.isr = 1
 transaction.state.log.num.partitions = 1
+{overrides}
 """)
     java = [*JAVA, "-Xmx512m", "-cp", f"{libs}/*"]
     name = ["-t", "AAAAAAAAAAAAAAAAAAAAAQ", "-c", str(settings)]
