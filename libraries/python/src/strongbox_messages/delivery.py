@@ -114,8 +114,8 @@ class Delivery:
         """Finish the last poll's records, and hold more. Return false to be called again."""
         try:
             self._finish()
-            if self._failed and self._held:
-                self._clear_blockage(self._held[0], poll)
+            if self._held and self._held[0] is self._failed.get(_partition_of(self._held[0])):
+                self._retry_later(self._held[0], poll)
             return self._fill(poll)
         except BaseException:
             self.was_interrupted = True
@@ -144,7 +144,7 @@ class Delivery:
 
         The application may pass a record for which it gets a `ConsumeError`.
         """
-        if not self._held or self._held[0] is not record or self._is_passed(record):
+        if not self._held or self._held[0] is not record:
             return
         if isinstance(error, ConsumeError):
             self._named.pop(_partition_of(record), None)  # only a later call passes it
@@ -269,6 +269,7 @@ class Delivery:
         last_records = {(it.topic(), it.partition()): it for it in self._unfinished}
         for partition, record in last_records.items():
             self._next[partition] = record.offset() + 1
+            self._failed.pop(partition, None)  # it has succeeded since
             if self._stores_offsets:
                 _call_if_assigned(self._client.store_offsets, record)
         self._unfinished = []
@@ -317,29 +318,27 @@ class Delivery:
         self._next[_partition_of(record)] = record.offset() + 1
         del self._failed[_partition_of(record)]
 
-    def _clear_blockage(self, first_held: Any, poll: Poll) -> None:
-        """If this record has failed, skip it if it was passed, or else fetch it again later."""
-        partition = _partition_of(first_held)
-        is_blocking = self._failed.get(partition) is first_held
-        if self._is_passed(first_held):
-            self._skip_passed(self._held.popleft())
-        elif is_blocking:
-            _log.warning(
-                "topic %s, partition %s, offset %s: this record failed, and is read again. To "
-                "continue after it, call store_offsets(error.kafka_message)",
-                *partition,
-                first_held.offset(),
-            )
-            sleep(RETRY_DELAY)
-            poll.deadline += RETRY_DELAY
-            self._rewind({partition})  # so that other partitions continue
+    def _retry_later(self, failed: Any, poll: Poll) -> None:
+        _log.warning(
+            "topic %s, partition %s, offset %s: this record failed, and is read again. To "
+            "continue after it, call store_offsets(error.kafka_message)",
+            *_partition_of(failed),
+            failed.offset(),
+        )
+        sleep(RETRY_DELAY)
+        poll.deadline += RETRY_DELAY
+        self._rewind({_partition_of(failed)})  # so that other partitions continue
 
     def _note_named(self, message: Any, offsets: Any) -> None:
-        for item in offsets or ():
-            if item.offset >= 0:
-                self._named[item.topic, item.partition] = item.offset
+        """Note the application's offsets. A record that they pass is skipped, now or on arrival."""
+        named = {(it.topic, it.partition): it.offset for it in offsets or () if it.offset >= 0}
         if message is not None:
-            self._named[_partition_of(message)] = message.offset() + 1
+            named[_partition_of(message)] = message.offset() + 1
+        self._named |= named
+        for _ in self._failed.keys() & named:
+            if (passed := next(filter(self._is_passed, self._held), None)) is not None:
+                self._held.remove(passed)
+                self._skip_passed(passed)
 
     def _list_known(self) -> set[_Partition]:
         records = chain(self._unfinished, self._held)

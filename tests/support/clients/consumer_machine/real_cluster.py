@@ -16,6 +16,8 @@ group.initial.rebalance.delay.ms = 0
 group.consumer.assignment.interval.ms = 0
 group.consumer.min.heartbeat.interval.ms = 50
 group.consumer.heartbeat.interval.ms = 50
+group.consumer.min.session.timeout.ms = 10000
+group.consumer.session.timeout.ms = 10000
 """
 
 

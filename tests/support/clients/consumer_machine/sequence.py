@@ -19,7 +19,7 @@ from tests.support.clients.consumer_machine.simulated_cluster import SimulatedCl
 from tests.support.clients.consumer_machine.topic import PARTITIONS, TOPIC, list_partitions
 
 STEPS = 30
-MAX_POLLS = 5000  # for the rest of the topic; minutes on a real broker
+MAX_POLLS = 5000  # in any wait; minutes on a real broker
 CLASSIC = {"heartbeat.interval.ms": 50}
 GROUPS = {
     "assigned": {},
@@ -117,6 +117,8 @@ class Sequence:
         partition = chance.choice(PARTITIONS)
         distance = chance.choice([-9, -3, 0, 0, 0, 2])
         offset = min(max(self._model.moved_on[partition] + distance, 0), 40)
+        if partition not in self._model.started:
+            return  # librdkafka's pending lookup of the first offset can undo a seek
         self.history.append((partition, offset))
         self._failed.pop(partition, None)
         try:
@@ -142,13 +144,11 @@ class Sequence:
             self._model.lose_positions()
             self._model.paused.clear()
             await self._call("assign", list_partitions())
-        elif chance.random() < 0.25:
+        # librdkafka can drop a subscription that comes while it leaves a KIP-848 group.
+        elif chance.random() < 0.25 and self._kind != "consumer":
             self._model.last_batch, self._failed = [], {}
             self._model.lose_positions()
             await self._call("unsubscribe")
-            # librdkafka can drop a subscription that comes while it leaves a KIP-848 group.
-            while await self._call("assignment"):
-                await self._read(self._call("poll", 0.05))
             await self._subscribe()
         elif self._end_rival:
             self._stop_rival()
@@ -235,8 +235,11 @@ class Sequence:
             await self._poll_until_assigned()
 
     async def _poll_until_assigned(self):
-        while not await self._call("assignment"):
+        for _ in range(MAX_POLLS):
+            if await self._call("assignment"):
+                return
             await self._read(self._call("poll", 0.05))
+        raise AssertionError("no partition was assigned")
 
     def _build_config(self):
         waits = {"fetch.wait.max.ms": 20, "retry.backoff.ms": 5, "fetch.error.backoff.ms": 5}
