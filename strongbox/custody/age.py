@@ -168,8 +168,23 @@ class AgeSettings(CustodyBackendSettings):
             "new identity in custody_identity_file"
         )
         for recipient in self.recipients:
-            names = list_holder_names(self.recipients, recipient)
+            names = self.name_holders(recipient)
             yield make_age_key_entry(use, recipient, names, "custody_recipients", rotation)
+
+    def name_holders(self, recipient: str) -> tuple[str, ...]:
+        """Return who holds a recipient's identity; nobody if the settings do not say.
+
+        The only recipient is that of the identity with which the operator unlocks.
+        """
+        if names := list_holder_names(self.recipients, recipient):
+            return names
+        if self.recipients != (recipient,):
+            return ()
+        if self.identity_file:
+            return (f"the operator who has {self.identity_file}",)
+        return (
+            ("the operator who can run custody_identity_command",) if self.identity_command else ()
+        )
 
     def list_former_keys(self) -> Iterator[KeyAsset]:
         if self.kind != AgeSettings.KIND and (self.identity_file or self.identity_command):

@@ -45,7 +45,7 @@ def create_folder(cluster, root):
     subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", root / "report"], check=True)
     (folder / "report_signers").write_text(f"ci@example.com {(root / 'report.pub').read_text()}")
     with (folder / "group_data/payments.py").open("a") as settings:
-        settings.write(f"custody_recipients += [{recipient!r}]\n")
+        settings.write(f"custody_recipients['pipeline'] = {recipient!r}\n")
         for service, heap in (("kafka", "384m"), ("controller", "192m")):
             settings.write(f"{service}_heap = {heap!r}\n{service}_start_timeout_s = 900\n")
             settings.write(f"{service}_jvm_options = {classes.java_options(lab, service)}\n")

@@ -47,13 +47,13 @@ def list_message_keys(
         topics = abbreviate([name for name, topic in settings.topics.items() if key in topic.keys])
         if key not in encrypting:
             use = InventoryKeyUse("message key", f"only unwraps data keys of {topics}")
-            yield from _inventory_entries_for_key(settings, key, use, client)
+            yield from _inventory_entries_for_key(settings, custody, key, use, client)
             continue
         scheme = key.partition(":")[0]
         ask = has_cryptoperiod or scheme not in errors
         purpose = f"wraps the data keys of {topics}"
         use = InventoryKeyUse("message key", purpose, KeyKind.MESSAGE, ask)
-        for entry in _inventory_entries_for_key(settings, key, use, client):
+        for entry in _inventory_entries_for_key(settings, custody, key, use, client):
             if entry.date_error:
                 errors.setdefault(scheme, f"not asked, as its service gave no date for {entry.id}")
             yield entry if ask else replace(entry, date_error=errors[scheme])
@@ -84,7 +84,11 @@ def _name_age_key(key: str) -> str:
 
 
 def _inventory_entries_for_key(
-    settings: MessagesSettings, key: str, use: InventoryKeyUse, client: Callable[[], VaultClient]
+    settings: MessagesSettings,
+    custody: CustodySettings,
+    key: str,
+    use: InventoryKeyUse,
+    client: Callable[[], VaultClient],
 ) -> Iterator[KeyAsset]:
     """Yield the key inventory entries for one message encryption key: one for a KMS or Vault key,
     and one per recipient for a key of the `age` encryption tool.
@@ -105,7 +109,7 @@ def _inventory_entries_for_key(
         )
         recipients, use = settings.age_recipients[name], replace(use, name=_name_age_key(key))
         for recipient in recipients:
-            names = list_holder_names(recipients, recipient)
+            names = list_holder_names(recipients, recipient) or custody.name_holders(recipient)
             yield make_age_key_entry(use, recipient, names, "messages_age_recipients", rotation)
 
 

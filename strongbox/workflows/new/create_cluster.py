@@ -172,7 +172,9 @@ def _provide_keys(files: _KeyFiles, undo: ExitStack) -> tuple[dict[str, object],
     notes = [_provide_key_file("age identity", identity, age_identity.create_age_identity, undo)]
     recipients = age_identity.load_age_identities(SecretSource(file=str(identity))).recipients
     settings: dict[str, object] = {
-        "custody_recipients": [*recipients],
+        "custody_recipients": {
+            f"operator {number}": recipient for number, recipient in enumerate(recipients, 1)
+        },
         "custody_identity_file": _shorten_home(identity),
     }
     if is_identity_new:
