@@ -35,6 +35,7 @@ from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
     find_volume_setting_using_key,
     read_bundle_location,
+    record_recipients,
 )
 from strongbox.workflows.messages.signing_key_steps import list_signing_key_setup_steps
 
@@ -114,12 +115,11 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
         )
     if application.writes and not bundle_path:
         raise CliError(f"no bundle in {folder}: pass --location with its path on {name}'s machine")
-    click.echo(
-        application.render_properties(
-            client_bundle.resolve_bundle_install_path(folder, bundle_path)
-        ),
-        nl=False,
-    )
+    place = client_bundle.resolve_bundle_install_path(folder, bundle_path)
+    properties = application.render_properties(place)
+    if history := record_recipients(cluster):
+        echo_advice(f"strongbox: commit {history}, from which reports name recipients", err=True)
+    click.echo(properties, nl=False)
     for line in list_signing_key_setup_steps(application, inventory, signing_keys):
         echo_advice(f"strongbox: {line}", err=True)
 

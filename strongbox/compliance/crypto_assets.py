@@ -158,11 +158,15 @@ class ProtectedData:
 
     :param keys: the `Asset.name` of each key; none if the data has no encryption of its own.
     :param access: names or descriptions, by their relation to the data, such as ``readers``.
+    :param encryption: how it is encrypted, in a few words.
+    :param topics: the names of its topics, of which *name* may omit some.
     """
 
     name: str
     keys: tuple[str, ...]
     access: Mapping[str, tuple[str, ...]]
+    encryption: str = ""
+    topics: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -30,6 +30,7 @@ from strongbox.wiring.prechecks.stale_folder import warn_of_stale_folder
 from strongbox.workflows.verify import deploy
 from strongbox.workflows.verify.cluster_members import list_member_probes
 from strongbox.workflows.verify.role_checks import list_forbidden_keys, make_audit_logs_probe
+from strongbox.workflows.verify.topic_access import list_topic_probes
 from strongbox.workflows.verify.verification_inputs import build_expected_hosts
 
 NEEDS = DeployNeeds(archive=ArchiveNeed.DIGEST, sets_exit_code=True, reports_down_hosts=True)
@@ -59,7 +60,7 @@ def verify() -> None:
         ),
     )
     if host.name in declared.keys() - skipped:
-        add_to_next_prefetch(*list_member_probes(context))
+        add_to_next_prefetch(*list_member_probes(context), *list_topic_probes(context))
         with suppress(Exception):  # as from a damaged report: the audit checks then report it
             add_to_next_prefetch(make_audit_logs_probe(context))
     deploy.verify_cluster(

@@ -28,6 +28,7 @@ line:
     certified-keys/NAME SHA256  the key of a client's CSR, followed by its certificate's details
     revoked-keys/NAME   SHA256  a key that is never certified again
     unused-keys/NAME    KEY     a connector's new signing key, until its configuration names it
+    recipients/age      TEXT    for whom a topic was encrypted: see `messages.recipient_history`
     salts/scram         HEX     a random value that is part of the salt of each SCRAM password
     converted/ca        TEXT    the conversion of an older directory: see `anchor_conversions`
     cluster/id          ID      Kafka's cluster ID: see `wiring.cluster_id`

@@ -45,6 +45,8 @@ from strongbox.system.archive_spec import (
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.message_encryption_config import (
     ApplicationEncryption,
+    has_unrecorded_recipients,
+    record_recipients,
     register_writer_signing_key,
 )
 
@@ -228,6 +230,8 @@ def load_declared_connectors(
 
     numbers, missing = _plan_secret_versions(cluster, secrets_dir, files)
     as_files = _list_file_secrets(cluster)
+    is_encrypting = any(connector.encrypted for connector in cluster.all_connectors.values())
+    must_record = is_encrypting and has_unrecorded_recipients(cluster)
     return DeclaredConnectors(
         connectors=build_connector_configs(cluster, numbers, keys, prove_cas),
         numbers=numbers,
@@ -248,6 +252,7 @@ def load_declared_connectors(
             if name in new_keys or _read_unused_keys(cluster, name)
         },
         mirrors=_list_mirror_sources(cluster),
+        record_recipients=partial(record_recipients, cluster) if must_record else None,
     )
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from strongbox.compliance import cryptoperiods
+from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
 from strongbox.operator_io.secret_source import run_secret_command
@@ -14,6 +15,7 @@ from strongbox.operator_io.text import decode_text
 from strongbox.pki import issued_client_certs, trust_anchor
 from strongbox.pki.producer_public_keys import SigningKeyError, signing_key_id
 from strongbox.pki.trust_anchor import TrustAnchor
+from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
     JAVA,
@@ -27,8 +29,9 @@ from strongbox.roles.clients.client_bundle import (
     render_java_properties,
     to_spring_properties,
 )
-from strongbox.roles.messages import files, signing_keys
+from strongbox.roles.messages import files, recipient_history, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
+from strongbox.roles.messages.recipients_without_reader import KnownReaders
 
 # For readers too, as Kafka Streams writes what they decrypt to its internal topics.
 _GUARD = {"interceptor.classes": "strongbox.messages.PlaintextGuard"}
@@ -74,7 +77,7 @@ class ApplicationEncryption:
         settings, self._proven = cluster.message_encryption_settings, proven
         self._settings, self.name, self._coming = settings, name, coming or {}
         self._record = cluster.ca_folder / issued_client_certs.FOLDER
-        self._trust_dir = cluster.any_host.tls.trust_dir
+        self._cluster = cluster
         self.writes, self.reads = (
             files.topics_written_by(settings, name),
             files.topics_read_by(settings, name),
@@ -122,7 +125,9 @@ class ApplicationEncryption:
                 private = self._require_current_key(issuer, printed, "signing_key_command")
             register_writer_signing_key(issuer, self.name, private, is_new=is_new)
             extra_files[SIGNING_KEY] = private
-        return extra_files | {MESSAGES: self.render_properties(place)}
+        extra_files[MESSAGES] = self.render_properties(place)
+        record_recipients(self._cluster)
+        return extra_files
 
     def _require_current_key(self, issuer: ClientCertIssuer, private: bytes, source: str) -> bytes:
         """Return the signing key; raise unless it is one of this writer's keys."""
@@ -206,7 +211,7 @@ class ApplicationEncryption:
         keys = signing_keys.list_accepted_public_keys(self._record, writer, coming)
         if not coming:
             return keys
-        anchor = trust_anchor.locate_anchor(self._record.parent, self._trust_dir)
+        anchor = _locate_anchor(self._cluster)
         unused = trust_anchor.read_list(anchor, trust_anchor.UNUSED_KEYS, writer)
         unused.discard(signing_keys.derive_public_signing_key(writer, coming))
         return [key for key in keys if key not in unused]
@@ -232,6 +237,43 @@ def register_writer_signing_key(
     signing_keys.add_accepted_public_key(folder, writer, private)
     if is_new:
         signing_keys.record_signing_key_date(folder, writer, private, today)
+
+
+def _locate_anchor(cluster: Cluster) -> Path:
+    return trust_anchor.locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)
+
+
+def record_recipients(cluster: Cluster) -> Path | None:
+    """Add the declared age recipients to their history. Call before a writer can get them.
+
+    :return: the history's file if it has changed.
+    """
+    anchor = _locate_anchor(cluster)
+    has_changed = recipient_history.record_audiences(anchor, cluster.message_encryption_settings)
+    return recipient_history.locate_history(anchor) if has_changed else None
+
+
+def has_unrecorded_recipients(cluster: Cluster) -> bool:
+    settings = cluster.message_encryption_settings
+    return bool(recipient_history.list_new_lines(_locate_anchor(cluster), settings))
+
+
+def load_known_readers(cluster: Cluster) -> KnownReaders:
+    """Return what the cluster folder knows about the readers of encrypted topics.
+
+    :raises OperatorError: if one of its files is damaged.
+    """
+    anchor = _locate_anchor(cluster)
+    revoked = revocation_list.load(cluster.ca_folder, anchor).principals
+    records = issued_client_certs.load_issued_cert_records(cluster.ca_folder)
+    applications = {it.principal for it in records if not it.operator}
+    return KnownReaders(
+        settings=cluster.message_encryption_settings,
+        history=recipient_history.load_history(anchor),
+        revoked=revoked,
+        others=applications | {name.removesuffix(OPERATOR_SUFFIX) for name in revoked},
+        history_file=str(recipient_history.locate_history(anchor)),
+    )
 
 
 def find_volume_setting_using_key(cluster: Cluster, key: str) -> str:

@@ -22,6 +22,8 @@ import pytest
 from lab.load import read_properties
 from lab.network import enter, inside_with_names
 from lab.state import PROJECT
+from strongbox.pki.trust_anchor import locate_anchor
+from strongbox.roles.messages.recipient_history import locate_history
 from tests.support.clients import lab_clients
 from tests.support.cluster.lab_cluster import Cluster, Running, lab_with
 from tests.support.cluster.topologies import ONE_BROKER, on
@@ -219,6 +221,8 @@ def bundles(
     lab_clients.bundles(cluster, folder, "payments", "shop", "billing", inventory=inventory)
     yield folder
     lab_clients.forget(cluster, "payments", "shop", "billing")
+    # Or a later verification would report shop as a former reader with the lab's identity.
+    locate_history(locate_anchor(cluster.lab.ca_dir / "lab", None)).unlink()
 
 
 @pytest.fixture

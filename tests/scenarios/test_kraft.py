@@ -352,7 +352,7 @@ def test_verify(cluster):
         (cluster.hosts, ("audit.chain",)),
         (cluster.brokers, ("wire.password", "oidc.applications")),
         (["kafka1"], ("access.declared", "messages.encrypted")),
-        (["kafka1"], ("messages.refused", "messages.stored")),
+        (["kafka1"], ("messages.refused", "messages.stored", "messages.recipients")),
         (["connect1"], ("connect.declared", "connect.rest", "connect.secrets")),
     ):
         assert {(check, host) for check in checks for host in hosts} - passed == set()

@@ -23,7 +23,8 @@ from tests.support.disks import at_rest
 from tests.support.execution.thorough import takes_long
 from tests.support.manual import bundle_delivery
 from tests.support.manual.tutorial import PAGE, open_shell, parse
-from tests.support.scenarios.scenario import ACCESS, applied_deploy
+from tests.support.scenarios import offboarding
+from tests.support.scenarios.scenario import ACCESS, LEDGER, applied_deploy
 from tests.support.verification.verify_runs import answers, read_newest, verify
 
 HOST = "kafka1"
@@ -231,3 +232,39 @@ def test_verify_finds_a_mount_that_only_the_broker_sees(cluster):
     cluster.ssh(HOST, f"{inside} umount {folder}")
     (line,) = answers(report, "finding")["volumes.encrypted", HOST]
     assert line.startswith(f"kafka: the process uses another file system for {folder}, ")
+
+
+@takes_long
+def test_offboarded_reader_is_named_while_its_key_opens_a_record(cluster, tmp_path):
+    steps = offboarding.Offboarding(cluster, tmp_path)
+    topic, reader, leaver = offboarding.TOPIC, offboarding.READER, offboarding.LEAVER
+    steps.declare(readers=[reader, leaver], recipients=[reader, leaver])
+    cluster.declare(access_topics=ACCESS["access_topics"] | {topic: {"partitions": 1}})
+    cluster.deploy("access")
+    for name in (offboarding.WRITER, reader, leaver):
+        cluster.strongbox("clients", "issue", name, "--out", str(cluster.lab.clients))
+    steps.send(3)
+
+    cluster.strongbox("revoke", leaver)
+    steps.declare(readers=[reader], recipients=[reader, leaver])
+    cluster.deploy("access")
+    findings, access = steps.verify()
+    (line,) = findings.pop("messages.recipients")
+    assert line.startswith(f"{leaver} is revoked, but new records of {topic}") and not findings
+    assert access[topic]["still recipients, but no readers"] == [leaver]
+    assert (
+        access[LEDGER]["readers"] == ["demo"] and "admin@operators" in access[LEDGER]["super users"]
+    )
+
+    steps.declare(readers=[reader], recipients=[reader])
+    steps.update_writer()
+    steps.send(2)
+    named = [f"{leaver} (can decrypt records stored in {topic})"]
+    findings, access = steps.verify("--data", f"evidence_dir={tmp_path}")  # as in a fresh clone
+    assert not findings and access[topic]["former key holders"] == named
+    steps.delete_records(before=2)
+    findings, access = steps.verify()
+    assert not findings and access[topic]["former key holders"] == named
+    steps.delete_records(before=3)
+    findings, access = steps.verify()
+    assert not findings and access[topic].keys() == {"readers", "writers", "key holders"}

@@ -18,6 +18,7 @@ from strongbox.roles.connectors.operations import (
     apply_connector_diff,
     query_connector_diff,
     query_written_topics,
+    record_age_recipients,
     record_signing_key_use,
     record_signing_keys,
     remove_unused_secrets,
@@ -73,6 +74,8 @@ def apply_declared_connectors(
         )
     barrier(name="wait for all hosts: secrets are in place", label="secrets are in place")
     if host.name == first:
+        if record := declared.record_recipients:
+            record_age_recipients(name="Connectors: age recipients", record=record)
         if declared.unused:
             record_signing_key_use(name="Connectors: signing keys are in use", declared=declared)
         apply_connector_diff(

@@ -64,6 +64,7 @@ class DeclaredConnectors:
     :param unused: for each connector whose signing key is new or from an interrupted run, a
         function to call before the connector is configured with it.
     :param mirrors: the connectors that copy another cluster's records.
+    :param record_recipients: records the age recipients that the connectors get, if they are new.
     """
 
     connectors: Mapping[str, Config]
@@ -75,6 +76,7 @@ class DeclaredConnectors:
     unrecorded: Mapping[str, Callable[[], None]] = field(default_factory=dict, repr=False)
     unused: Mapping[str, Callable[[], None]] = field(default_factory=dict, repr=False)
     mirrors: Mapping[str, MirrorSource] = field(default_factory=dict)
+    record_recipients: Callable[[], object] | None = field(default=None, repr=False)
 
     @property
     def desired(self) -> DesiredConnectors:
@@ -150,6 +152,23 @@ def record_signing_keys(declared: DeclaredConnectors) -> Commands:
 def record_signing_key_use(declared: DeclaredConnectors) -> Commands:
     """Record that the connectors' new signing keys have reached the workers."""
     yield FunctionCommand(_save_new_signing_keys, (declared.unused,), {})
+
+
+@operation()
+def record_age_recipients(record: Callable[[], object]) -> Commands:
+    """Record the connectors' age recipients on the operator's machine, for later reports."""
+    report_change("record the age recipients of the encrypted topics")
+    yield FunctionCommand(_save_recipients, (record,), {})
+
+
+def _save_recipients(state: Any, host: Any, record: Callable[[], object]) -> bool:
+    try:
+        record()
+    except OperatorError as error:
+        host.log(str(error), logger.error)
+        return False
+    add_next_step("commit the trust anchor, which has the new age recipients")
+    return True
 
 
 def _save_new_signing_keys(state: Any, host: Any, steps: Mapping[str, Callable[[], None]]) -> bool:

@@ -1,9 +1,9 @@
-"""The checks that the encrypted topics hold only ciphertext."""
+"""The checks that the encrypted topics hold only ciphertext, and new records only for readers."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from strongbox.compliance.check_types import (
     CheckResult,
@@ -17,13 +17,17 @@ from strongbox.roles.messages.evidence import (
     make_topic_pattern,
     sample_recent_records,
 )
-from strongbox.roles.messages.facts import make_search_probe, make_survey_probe
+from strongbox.roles.messages.facts import make_key_probe, make_search_probe, make_survey_probe
+from strongbox.roles.messages.host.key_survey import PartitionKeys
 from strongbox.roles.messages.host.plaintext_search import OffsetRange, SearchResult, TopicSurvey
+from strongbox.roles.messages.recipients_without_reader import KnownReaders, evaluate_recipients
 from strongbox.roles.messages.refusal_evidence import evaluate_refusals, list_probe_topics
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.stored_keys import SURVEY_LIMIT_S, StoredKeys, survey_stored_keys
 from strongbox.roles.messages.stored_plaintext import evaluate_stored_records
 
 _STORED_ID = "messages.stored"
+_RECIPIENTS_ID = "messages.recipients"
 
 
 @dataclass(frozen=True)
@@ -33,6 +37,7 @@ class CheckInput:
     :param declared_topics: the topics that the cluster declares.
     :param connection: how that broker reaches all brokers.
     :param find_baseline: returns a check's baseline from earlier reports.
+    :param load_readers: returns what the cluster folder knows about the readers.
     """
 
     name: str
@@ -41,6 +46,7 @@ class CheckInput:
     declared_topics: Collection[str]
     connection: ServerConnection
     find_baseline: Callable[[str], Sequence[str]]
+    load_readers: Callable[[], KnownReaders]
 
 
 def _explain_if_off(it: CheckInput) -> str:
@@ -82,6 +88,28 @@ def check_stored_records(it: CheckInput) -> CheckResult:
 
     baseline = it.find_baseline(_STORED_ID)
     return evaluate_stored_records(it.settings, _survey_topics(it), baseline, search)
+
+
+@define_check(
+    _RECIPIENTS_ID,
+    "No former or revoked reader is still among the declared age recipients",
+    "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
+    disabled_by=_explain_if_off, serves_when_disabled=("PCI 3.5.1.2",),
+)  # fmt: skip
+def check_recipients(it: CheckInput) -> CheckResult:
+    """Its baseline is how far the records were read for the report's table of former recipients."""
+    known = it.load_readers()
+    return replace(evaluate_recipients(known), baseline=survey_keys(it, known).format_baseline())
+
+
+def survey_keys(it: CheckInput, known: KnownReaders) -> StoredKeys:
+    """Return the keys of the stored records. The broker reads them once in a run."""
+
+    def survey(pattern: str, before: list[PartitionKeys]) -> list[PartitionKeys]:
+        probe = make_key_probe(it.connection, pattern, before, SURVEY_LIMIT_S)
+        return require_fact(get_cached_or_query(probe, it.name), "the encrypted topics")
+
+    return survey_stored_keys(known, it.find_baseline(_RECIPIENTS_ID), survey)
 
 
 def _survey_topics(it: CheckInput) -> TopicSurvey:

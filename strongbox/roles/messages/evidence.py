@@ -6,7 +6,6 @@ libraries/message-format.md specifies this header, the "head". Reading it needs 
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Iterable, Sequence
 
@@ -18,6 +17,7 @@ from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages.facts import make_sample_probe
 from strongbox.roles.messages.host.record_sampler import NULL
+from strongbox.roles.messages.recipient_history import compute_age_key_version
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.messages.streams_framing import list_possible_join_names, unwrap_messages
 
@@ -173,8 +173,7 @@ def _expected_key_version(settings: MessagesSettings, key: str) -> bytes:
     scheme, _, name = key.partition(":")
     if scheme != "age":
         return b""
-    recipients = "\n".join(sorted(set(settings.age_recipients[name])))
-    return _encode_length_prefixed(hashlib.sha256(recipients.encode()).hexdigest()[:16])
+    return _encode_length_prefixed(compute_age_key_version(settings.age_recipients[name]))
 
 
 def _encode_length_prefixed(*texts: str) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.roles.messages.host.key_survey import PartitionKeys, survey_keys
 from strongbox.roles.messages.host.plaintext_search import (
     OffsetRange,
     SearchResult,
@@ -37,3 +38,10 @@ def make_search_probe(
 ) -> HostQuery[list[list[SearchResult]] | None]:
     """Return the query for `search_plaintext`. A host without Python has no result."""
     return make_probe_query(search_plaintext, connection, rounds, on_new_host=None)
+
+
+def make_key_probe(
+    connection: ServerConnection, pattern: str, before: list[PartitionKeys], limit_s: int
+) -> HostQuery[list[PartitionKeys] | None]:
+    """Return the query for `survey_keys`. A host without Python has no result."""
+    return make_probe_query(survey_keys, connection, pattern, before, limit_s, on_new_host=None)

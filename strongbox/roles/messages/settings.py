@@ -170,7 +170,8 @@ class MessagesSettings(RoleSettings):
         default={},
         strict=False,
         description="For each `age:NAME` key in messages_topics: the age recipients (public keys, "
-        "age1…) of all readers, by NAME. Each is a list, or a dictionary by the holders' names.",
+        'age1…) of all readers, by NAME and reader, as in `{"orders": {"billing": "age1…"}}`. A '
+        "list without the readers' names works too, but verification can then only count them.",
     )
     age_identity_file: ApplicationPath = Field(
         default="",
@@ -278,14 +279,17 @@ class MessagesSettings(RoleSettings):
         )
 
     def find_topic_settings(self, topic: str) -> EncryptedTopic | None:
-        """Return a topic's declaration, by exact name or else by the longest pattern; None without
-        one.
+        """Return a topic's declaration; None without one."""
+        return self.topics.get(self.find_declaration_name(topic))
+
+    def find_declaration_name(self, topic: str) -> str:
+        """Return a topic's entry in `topics`: its own, or else the longest pattern, or else "".
 
         A mirrored topic has the declaration of its source topic.
         """
         topic = self.source_topic_of_mirror(topic)
         names = (topic, *(f"{topic[:end]}*" for end in range(len(topic), 0, -1)))
-        return next((self.topics[name] for name in names if name in self.topics), None)
+        return next((name for name in names if name in self.topics), "")
 
     def source_topic_of_mirror(self, topic: str) -> str:
         """Return the name of the topic that *topic* mirrors, or *topic* itself if it is not a

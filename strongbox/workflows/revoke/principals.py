@@ -59,6 +59,7 @@ from strongbox.wiring.access import (
     super_user_probes,
 )
 from strongbox.wiring.former_hosts import locate_cluster_anchor
+from strongbox.wiring.message_encryption_config import record_recipients
 from strongbox.wiring.shared_role_inputs import declared_scram_users, external_auth_apps_by_listener
 from strongbox.workflows.access_listing import query_any_broker_for_access
 from strongbox.workflows.revoke.host_certificates import ROTATE, RevokeError
@@ -121,6 +122,7 @@ def revoke_principal(
         result = _enforce_revocation(hosts, found, brokers[brokers.index(broker) :], dry, skipped)
     if not dry:
         _delete_client_records(hosts.cluster, result)
+        record_recipients(hosts.cluster)  # an earlier release has issued its bundle without that
     cluster, settings = hosts.cluster.name, hosts.cluster.message_encryption_settings
     held = describe_access_after_revocation(cluster, settings, result.principal, result.before)
     return replace(result, still_held=held)

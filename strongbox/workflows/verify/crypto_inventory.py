@@ -140,21 +140,13 @@ class CryptoInventory:
             lines.append(f"{DATES_SETTING}: {key_id} {problem}")
         return lines
 
-    def list_keys_of(self, data: ProtectedData) -> dict[KeyRow, list[str]]:
-        """Return the rows of the keys that protect some data, each with the hosts that hold it."""
-        return self._build_key_rows(lambda key: key.name in data.keys)
-
     @property
-    def other_key_rows(self) -> dict[KeyRow, list[str]]:
-        """The rows of the keys and certificates that `list_keys_of` returns for no data."""
-        names = {name for data in self.data for name in data.keys}
-        return self._build_key_rows(lambda key: key.name not in names)
-
-    def _build_key_rows(self, is_wanted: Callable[[KeyAsset], bool]) -> dict[KeyRow, list[str]]:
+    def key_rows(self) -> dict[KeyRow, list[str]]:
+        """The rows of the keys and certificates, each with the hosts that hold it."""
         return _group_hosts_by_row(
             (self._build_key_row(asset), host)
             for asset, host in self.entries
-            if isinstance(asset, KeyAsset) and is_wanted(asset)
+            if isinstance(asset, KeyAsset)
         )
 
     def _build_key_row(self, key: KeyAsset) -> KeyRow:
@@ -264,17 +256,25 @@ class CryptoInventory:
 
 def _merge_data(items: Iterable[ProtectedData], clean: Callable[[str], str]) -> list[ProtectedData]:
     """Return one entry for each kind of data that several hosts list, with escaped text."""
-    keys: dict[str, dict[str, None]] = {}
-    access: dict[str, dict[str, dict[str, None]]] = {}
+
+    def unite(*parts: Iterable[str]) -> tuple[str, ...]:
+        return (*dict.fromkeys(text for part in parts for text in part),)
+
+    merged: dict[str, ProtectedData] = {}
     for item in items:
-        keys.setdefault(item.name, {}).update(dict.fromkeys(map(clean, item.keys)))
-        relations = access.setdefault(item.name, {})
-        for relation, names in item.access.items():
-            relations.setdefault(relation, {}).update(dict.fromkeys(map(clean, names)))
-    return [
-        ProtectedData(name, (*keys[name],), {relation: (*who,) for relation, who in found.items()})
-        for name, found in access.items()
-    ]
+        before = merged.get(item.name, ProtectedData("", (), {}))
+        access = {
+            relation: unite(before.access.get(relation, ()), map(clean, names))
+            for relation, names in item.access.items()
+        }
+        merged[item.name] = ProtectedData(
+            name=clean(item.name),
+            keys=unite(before.keys, map(clean, item.keys)),
+            access={**before.access, **access},
+            encryption=clean(item.encryption),
+            topics=unite(before.topics, map(clean, item.topics)),
+        )
+    return [*merged.values()]
 
 
 def _label_observed_or_declared(asset: Asset) -> str:

@@ -72,7 +72,7 @@ _OUTCOME_LABELS = {
     CheckOutcome.OFF: "switched off",
 }
 # The checks that any one host runs for the cluster. Its baseline outdates those of the others.
-_CLUSTER_WIDE_BASELINES = frozenset({"messages.stored"})
+_CLUSTER_WIDE_BASELINES = frozenset({"messages.stored", "messages.recipients"})
 _ROOT_LABELS: Mapping[object, str] = {True: "encrypted", False: "not encrypted"}
 _IDENTITY_LABELS = {
     IN_TPM: "TPM",

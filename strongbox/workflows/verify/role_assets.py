@@ -27,6 +27,7 @@ from strongbox.wiring.host_context import HostContext
 from strongbox.workflows.verify.key_holders import list_protected_data
 from strongbox.workflows.verify.outbound_assets import list_outbound_connections
 from strongbox.workflows.verify.ssh_assets import list_ssh_assets
+from strongbox.workflows.verify.topic_access import inspect_topic_access
 
 
 def _list_volume_keys(context: HostContext) -> Iterable[Asset]:
@@ -122,6 +123,7 @@ def list_role_assets(here: HostContext) -> AssetListing:
     found = {name: collect_assets(partial(source, here)) for name, source in ASSET_SOURCES.items()}
     data = list_protected_data(
         here,
+        topics=inspect_topic_access(here) if here.lists_cluster_assets else None,
         disk_keys=found["volumes"].assets + found["boot"].assets,
         message_keys=found["messages"].assets,
         certificates=found["certificates"].assets + found["passphrase"].assets,

@@ -45,6 +45,7 @@ from strongbox.workflows.verify import cluster_members, host_identity_evidence
 from strongbox.workflows.verify.deploy import get_inheritance
 from strongbox.workflows.verify.per_service import combine_role_checks
 from strongbox.workflows.verify.role_assets import list_role_assets
+from strongbox.workflows.verify.topic_access import build_message_check_input
 
 
 def _find_previous_evidence(context: HostContext, claim: str) -> Sequence[str]:
@@ -154,23 +155,7 @@ def _for_revocation(context: HostContext) -> revocation_check.CheckInput:
 
 
 def _for_messages(context: HostContext) -> messages.CheckInput | None:
-    if not context.is_first_broker:
-        return None
-    return messages.CheckInput(
-        name=context.name,
-        settings=context.cluster.message_encryption_settings,
-        tmp=context.service_role_input.layout.tmp,
-        declared_topics=context.cluster.access_settings.topics,
-        connection=context.broker_admin_connection,
-        find_baseline=partial(_find_cluster_baseline, context),
-    )
-
-
-def _find_cluster_baseline(context: HostContext, check: str) -> list[str]:
-    """Return a check's baseline, whichever broker ran it last."""
-    reports = Path(context.cluster.evidence_dir) / context.cluster.name
-    baselines = get_inheritance(reports, context.cluster.any_host.evidence.signing).state.baselines
-    return [line for lines in baselines.get(check, {}).values() for line in lines]
+    return build_message_check_input(context) if context.is_first_broker else None
 
 
 def _for_access(context: HostContext) -> access.CheckInput | None:

@@ -84,7 +84,10 @@ def test_connector_signing_key_is_recorded_only_by_the_run_that_generates_it(
     assert recorded(1, "-y", "Nothing was changed", refused=["shop-db: topic is missing"]) == []
     assert recorded(1, "-y", "secrets that were not requested", held={"other": "key"}) == []
     assert recorded(0, "--dry", "record the signing key of shop-db", variables={}) == []
-    assert recorded(0, "-y") == ["writer-shop-db.pem"]
+    history = anchor_of(folder) / "recipients/age.list"
+    assert not history.exists()
+    assert recorded(0, "-y", "record the age recipients") == ["writer-shop-db.pem"]
+    assert 'shop.orders 0001 {"readers":["billing"]' in history.read_text()
     (folder / "issued/writer-shop-db.pem").unlink()
     # One worker fails, and the other may have the key: the next run has to know it.
     stores["store_secrets"] = {"success": False}

@@ -1,4 +1,4 @@
-"""The checks messages.refused and messages.stored, on real brokers."""
+"""The checks messages.refused and messages.stored, and the survey of keys, on real brokers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,13 @@ from dataclasses import replace
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+)
 from strongbox_messages import Encryptor
 
 from strongbox.compliance.check_types import CheckOutcome
@@ -18,9 +24,12 @@ from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.kafka.shell_commands import build_broker_connection
 from strongbox.roles.messages import checks, signing_keys, stored_plaintext
 from strongbox.roles.messages.host.plaintext_search import survey_topics
+from strongbox.roles.messages.recipient_history import compute_age_key_version
+from strongbox.roles.messages.recipients_without_reader import KnownReaders
 from strongbox.wiring.access import desired_access_state
 from strongbox.workflows.verify.evaluate import evaluate_check
 from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
 from tests.support.local.brokers.probes import access
 from tests.support.roles.access.settings import cluster
@@ -53,8 +62,8 @@ class Topic:
             }
         )
 
-    def create(self, codec="producer"):
-        topic = NewTopic(self.name, len(CODECS), 2, config={"compression.type": codec})
+    def create(self, codec="producer", **config):
+        topic = NewTopic(self.name, len(CODECS), 2, config={"compression.type": codec, **config})
         until(
             lambda: not self.admin.create_topics([topic])[self.name].exception(HANGS_S), "a topic"
         )
@@ -100,11 +109,24 @@ class Topic:
     def encrypt(self, count):
         return [self.encryptor.encrypt(os.urandom(200), self.name) for _ in range(count)]
 
+    def make_input(self):
+        known = KnownReaders(self.settings, {})
+        return checks.CheckInput(
+            "kafka1", self.settings, "", (), self.connection, lambda _: self.baseline, lambda: known
+        )
+
+    def survey_keys(self):
+        """Return the keys of the stored records, continuing the previous survey."""
+        declared = self.make_input()
+        stored = checks.survey_keys(declared, declared.load_readers())
+        self.baseline = stored.format_baseline()
+        keys = stored.group_by_topic()[self.name]
+        assert not (stored.problem or keys.problem or keys.unread)
+        return keys.seen | keys.earlier
+
     def verify(self):
         """Return the outcome and evidence of both checks."""
-        declared = checks.CheckInput(
-            "kafka1", self.settings, "", (), self.connection, lambda _: self.baseline
-        )
+        declared = self.make_input()
         (refused,), (stored,) = (
             evaluate_check(it.check, "kafka1", lambda it=it: it.judge(declared))
             for it in (checks.check_refusal, checks.check_stored_records)
@@ -207,3 +229,22 @@ def test_unread_history_is_unknown_and_a_recreated_topic_is_read_again(topic, mo
     topic.send(PLAINTEXT, *topic.encrypt(2))
     topic.apply()
     assert topic.verify()[1][0] is CheckOutcome.FINDING
+
+
+@takes_long
+def test_key_is_listed_until_compaction_has_removed_its_records(topic):
+    topic.delete()
+    compacting = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment.ms": "1"}
+    topic.create(**compacting, **{"min.compaction.lag.ms": str(1 << 40)})
+    version = compute_age_key_version([RECIPIENT])
+    current, former = f"age:cards,{version}", f"age:cards,{'0' * 16}"
+    topic.send(*(it.replace(version.encode(), b"0" * 16) for it in topic.encrypt(3)))
+    assert topic.survey_keys() == {former}
+    for _ in range(2):  # the second closes the segment of the first
+        topic.send(*topic.encrypt(1))
+    assert topic.survey_keys() == {former, current}
+    entry = ConfigEntry("min.compaction.lag.ms", "0", incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource("topic", topic.name, incremental_configs=[entry])
+    topic.admin.incremental_alter_configs([resource])[resource].result(HANGS_S)
+    until(lambda: topic.survey_keys() == {current}, "the compaction", 1)
+    assert {it.start for it in topic.list_partitions()} == {0}

@@ -31,6 +31,7 @@ _SAME_IN_EVERY_VARIANT = (
     "compression_works_on_noexec_volumes",
     "renewed_bundle_from_vault_connects",
     "report",
+    "offboarded_reader_is_named_while_its_key_opens_a_record",
 )
 
 

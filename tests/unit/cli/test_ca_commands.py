@@ -555,7 +555,7 @@ def test_interrupted_conversion_is_finished_with_the_same_result(cluster, monkey
     add_root()
     works(cluster, *SIGN)
     works(cluster, "clients", "issue", "payments", "--out", "safe")
-    for name in ("salts", "origin"):  # only a new cluster gets these
+    for name in ("salts", "origin", "recipients"):  # no conversion writes these
         shutil.rmtree(ANCHOR / name)
     converted = snapshot(CA) | snapshot(ANCHOR)
     as_format_5(CA)

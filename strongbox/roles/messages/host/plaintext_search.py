@@ -73,24 +73,38 @@ def survey_topics(connection: ServerConnection, probed: list[str], pattern: str)
     :param probed: topics to test beside those, whether or not they exist.
     """
     try:
-        topics = query_any_server(connection, lambda ask: _TOPIC_IDS(ask, None, *[False] * 3))
+        ids = fetch_topic_ids(connection)
     except (OSError, ProtocolError) as error:
         return TopicSurvey(probe_refusals(connection, probed), [], _describe_error(error))
-    ids = {topic["name"]: topic["id"] for topic in topics["topics"]}
     # An undeclared rule for a single topic would override that of its pattern.
     existing = [name for name in ids if re.fullmatch(pattern, name)]
     refusals = probe_refusals(connection, sorted({*probed, *existing}))
     try:
-        metadata = query_any_server(connection, fetch_cluster_metadata)
-        wanted = [it for it in metadata.partitions if re.fullmatch(pattern, it.topic)]
-        starts, ends = fetch_partition_offsets(connection, metadata, wanted, EARLIEST, LATEST)
+        return TopicSurvey(refusals, list_offset_ranges(connection, pattern, ids), "")
     except (OSError, ProtocolError) as error:
         return TopicSurvey(refusals, [], _describe_error(error))
-    partitions = [
+
+
+def fetch_topic_ids(connection: ServerConnection) -> dict[str, str]:
+    """Return the ID of every topic, by its name."""
+    topics = query_any_server(connection, lambda ask: _TOPIC_IDS(ask, None, *[False] * 3))
+    return {topic["name"]: topic["id"] for topic in topics["topics"]}
+
+
+def list_offset_ranges(
+    connection: ServerConnection, pattern: str, ids: dict[str, str]
+) -> list[OffsetRange]:
+    """Return the stored offsets of each partition of the topics in a pattern.
+
+    :raises OSError, ProtocolError: unless every partition's leader has answered.
+    """
+    metadata = query_any_server(connection, fetch_cluster_metadata)
+    wanted = [it for it in metadata.partitions if re.fullmatch(pattern, it.topic)]
+    starts, ends = fetch_partition_offsets(connection, metadata, wanted, EARLIEST, LATEST)
+    return [
         OffsetRange(topic, ids.get(topic, "new"), number, start, ends[topic, number])
         for (topic, number), start in sorted(starts.items())
     ]
-    return TopicSurvey(refusals, partitions, "")
 
 
 def _describe_error(error: Exception) -> str:

@@ -2,10 +2,13 @@
 
 import json
 
+from strongbox.roles.messages import recipient_history
+from strongbox.roles.messages.host.key_survey import KeySpan, PartitionKeys
 from strongbox.roles.messages.host.plaintext_search import OffsetRange, SearchResult, TopicSurvey
 from strongbox.roles.messages.host.refusal_probe import BrokerRefusals
 from tests.support.hosts.call_replies import answer, problem
 from tests.support.recorded import access
+from tests.support.roles.messages.readers import Readers, recipient
 from tests.support.roles.messages.settings import AGE, ORDERS
 
 
@@ -32,3 +35,34 @@ def test_next_verification_continues_where_the_last_one_stopped(inventory, pyinf
     assert verify(answer([[SearchResult(5, False, "")], []])) == "could not tell"
     assert verify(answer([[SearchResult(9, False, "")], []])) == "holds"
     assert verify(problem("nothing is left to read")) == "holds"
+
+
+def test_former_reader_is_a_finding_and_the_survey_of_keys_is_handed_on(
+    inventory, pyinfra, tmp_path
+):
+    folder = Readers(tmp_path / "trust/fake")
+    old = folder.issue("billing audit", "b a")
+
+    def verify(recipients, reply):
+        inventory.everywhere(
+            evidence_dir=str(tmp_path / "evidence"),
+            tls_trust_dir=str(tmp_path / "trust"),
+            messages_topics={"orders": ORDERS | {"readers": ["billing"]}},
+            messages_age_recipients={"one": [*map(recipient, recipients)]},
+            messages_age_identity_file="/etc/reader.age",
+        )
+        access.answer(inventory)
+        access.set_replies(inventory, ".survey_keys", kafka1=reply)
+        report = json.loads(pyinfra(inventory, "deploys/verify.py", "--json").stdout)
+        (check,) = (it for it in report["claims"] if it["id"] == "messages.recipients")
+        return check["outcome"], report["inventory"]["data"][0]["access"]
+
+    keys = [PartitionKeys(OffsetRange("orders", "a", 0, 9, 9), [KeySpan(old, 0, 8, True)])]
+    outcome, who = verify("ba", answer(keys))
+    assert outcome == "finding" and who["still recipients, but no readers"] == ["audit"]
+    outcome, who = verify("b", answer(keys))
+    assert outcome == "holds"
+    assert who["former key holders"] == ["audit (can decrypt records stored in orders)"]
+    recipient_history.locate_history(folder.anchor).unlink()
+    _, who = verify("b", problem("no leader"))
+    assert old[-16:] in who["possibly also"][0] and "no leader" in who["not read completely"][0]

@@ -150,7 +150,9 @@ def test_truncated_partition_and_damaged_baseline_are_read_again(verify):
 
 
 def test_baseline_is_forgotten_while_no_topic_is_declared():
-    declared = checks.CheckInput("kafka1", MessagesSettings(), "", (), None, lambda _: ["old"])
+    declared = checks.CheckInput(
+        "kafka1", MessagesSettings(), "", (), None, lambda _: ["old"], None
+    )
     (check,) = bind_checks([checks.check_stored_records], declared)
     assert check.evaluate().baseline == ()
 

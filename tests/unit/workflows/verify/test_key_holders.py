@@ -2,6 +2,7 @@
 
 import json
 import re
+from types import SimpleNamespace
 
 import pytest
 from pyrage import x25519
@@ -9,8 +10,14 @@ from pyrage import x25519
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.custody.crypto_assets import list_wrapping_keys
 from strongbox.custody.settings import CustodySettings
+from strongbox.engine.call_format import HostCallError
 from strongbox.engine.settings import SettingsError
+from strongbox.protocol.kafka_api import Acl
+from strongbox.roles.access.host.read_access import ReadAccess
+from strongbox.roles.access.host.super_users import SuperUsers
+from strongbox.roles.messages import checks
 from strongbox.wiring import get_host_context
+from strongbox.workflows.verify import topic_access
 from strongbox.workflows.verify.role_assets import list_role_assets
 from tests.support.key_services.custody import bao as bao
 from tests.support.key_services.vault import ROOT
@@ -20,6 +27,26 @@ from tests.support.verification.crypto_assets import report
 
 IDENTITY = x25519.Identity.generate()
 ANNA, SAFE = str(IDENTITY.to_public()), str(x25519.Identity.generate().to_public())
+
+
+@pytest.fixture(autouse=True)
+def broker(monkeypatch):
+    """The broker's replies: `acls`, and `keys`, the keys of the stored records."""
+    replies = SimpleNamespace(acls=ReadAccess([], [], SuperUsers()), keys=[])
+    monkeypatch.setattr(topic_access, "get_cached_or_query", lambda *_: reply(replies.acls))
+    monkeypatch.setattr(checks, "get_cached_or_query", lambda *_: reply(replies.keys))
+    monkeypatch.setattr(topic_access, "_find_cluster_baseline", lambda *_: [])
+    return replies
+
+
+def reply(value):
+    if isinstance(value, Exception):
+        raise value
+    return value
+
+
+def may_read(name, topic):
+    return Acl("TOPIC", topic, "PREFIXED", f"User:{name}", "*", "READ", True)
 
 
 def verify(site, **settings):
@@ -42,22 +69,60 @@ def test_each_kind_of_data_has_its_keys_and_named_holders(site):
         custody_recipients={"Anna Berg": ANNA, "safe": SAFE},
         messages_age_recipients={"orders": {"billing": SAFE}},
         messages_topics={"orders": ORDERS, "bills": ORDERS, "cards": ORDERS | {"readers": []}},
-        access_acls={"audit": {"consumes": ["logs"]}, "till": {"produces": ["logs"]}},
     )
     access = list_access(verified)
     assert access["Topics orders, bills"] == {
         "readers": ["billing"], "writers": ["payments"], "key holders": ["billing"],
-        "for older records": ["whoever was a recipient when they were written"],
     }  # fmt: skip
     assert access["Topic cards"]["readers"] == []
-    assert access["Topics without message encryption"]["readers of one or more"] == ["audit"]
     assert {*access["Data volumes"]["key holders"]} == {"Anna Berg", "safe"}
-    table = find_table(verified)
-    assert "CA cluster g1" in table and "evidence_key_dates has no date for it" in table
+    table, page = find_table(verified), verified.as_html("")
+    assert "End to end, with age:orders" in table and "age1" not in table
+    assert "CA cluster g1" in page and "evidence_key_dates has no date for it" in page
     # An identity that has two uses is listed for each with that use alone.
-    assert table.count(f"wrapping key {SAFE}") == 1
-    assert table.count(f"message key age:orders for {SAFE}") == 2
-    assert verified.as_html("").count(f"wrapping key {ANNA}<div") == 1
+    assert page.count(f"wrapping key {SAFE}<div") == 1
+    assert page.count(f"message key age:orders for {SAFE}<div") == 1
+
+
+def test_other_topics_are_grouped_by_the_readers_that_kafka_has(site, broker):
+    logs = [f"logs-{number:02}" for number in range(12)]
+    acls = [may_read("audit", "logs"), may_read("billing", "orders")]
+    broker.acls = ReadAccess([*logs, "orders", "<b>\x1b"], acls, SuperUsers(["User:former"]))
+    verified = verify(site)
+    rows = {it.topics: it for it in verified.inventory.data if "super users" in it.access}
+    assert [it.access["readers"] for it in rows.values()] == [(), ("audit",)]
+    assert {"former", "admin@operators"} < {*rows[*logs].access["super users"]}
+    table = find_table(verified)
+    assert "In transit and at rest, but not end to end" in table
+    assert "logs-09 and 2 more" in table and "logs-11" in table
+    assert "&lt;b&gt;" in table and "\x1b" not in table and "whoever can read" not in table
+
+
+def test_topics_are_open_to_all_while_no_acls_are_enforced(site, broker):
+    broker.acls = ReadAccess(["a", "b"], [may_read("audit", "a")], SuperUsers(exempts_all=True))
+    assert list_access(verify(site))["Topics a, b"]["readers"][0].startswith("anyone who can")
+
+
+def test_what_the_broker_does_not_report_is_unknown(site, broker):
+    site.declare(orders=ORDERS | {"readers": ["billing", "audit"]})
+    site.client("payments")
+    broker.acls = broker.keys = HostCallError("it is down")
+    access = list_access(verify(site, messages_age_recipients={"orders": {"billing": SAFE}}))
+    assert access["Topics without message encryption"]["readers"] == ["unknown: it is down"]
+    assert access["Topic orders"]["possibly also"] == ["audit (may have records in orders)"]
+    assert access["Topic orders"]["not read completely"] == ["it is down (in orders)"]
+    access = list_access(verify(site, messages_topics={}))
+    assert len(access["Older records of orders"]["possibly also"]) == 2
+    (site.folder / "ca-trust/payments/recipients/age.list").write_text("damaged")
+    (unknown,) = list_access(verify(site))["Topic orders"]["former key holders"]
+    assert unknown.startswith("unknown: ") and "age.list is damaged" in unknown
+
+
+def test_only_recipient_of_the_volumes_is_the_operators(site):
+    access = list_access(verify(site, custody_identity_file="~/payments.age"))
+    assert access["Data volumes"]["key holders"] == ["the operator who has ~/payments.age"]
+    access = list_access(verify(site, custody_recipients=[ANNA, SAFE]))
+    assert f"the unnamed holder of {ANNA}" in access["Data volumes"]["key holders"]
 
 
 def test_topic_that_may_get_plaintext_is_not_listed_as_for_its_readers_alone(site):
@@ -68,11 +133,14 @@ def test_topic_that_may_get_plaintext_is_not_listed_as_for_its_readers_alone(sit
     }
     access = list_access(verify(site, messages_topics=topics))
     assert "also" not in access["Topics orders, cards"]
-    assert "whoever can read the disks" in access["Topic bills"]["also"][0]
+    assert "whoever has an ACL to read it" in access["Topic bills"]["also"][0]
 
 
-def test_plain_lists_and_unencrypted_disks_are_shown_as_such(site):
-    access = list_access(verify(site, volumes_unencrypted=True, volumes_layout={}))
+def test_plain_lists_and_unencrypted_disks_are_shown_as_such(site, broker):
+    broker.acls = ReadAccess(["logs"], [], SuperUsers())
+    verified = verify(site, volumes_unencrypted=True, volumes_layout={})
+    assert "In transit, but not end to end" in find_table(verified)
+    access = list_access(verified)
     (recipient,) = site.settings["messages_age_recipients"]["orders"]
     assert access["Topic orders"]["key holders"] == [f"the unnamed holder of {recipient}"]
     assert access["Unencrypted disks"]["hosts"] == ["kafka1"] and "Data volumes" not in access
@@ -88,7 +156,7 @@ def test_message_key_in_vault_is_dated_without_a_cryptoperiod(site, bao, monkeyp
             name: ORDERS | {"keys": [f"vault:transit/{name}"]} for name in ("kafka", "other")
         },
     }
-    table = find_table(verify(site, **settings))
+    table = verify(site, **settings).as_html("")
     assert "there is no Vault token in" in table and "not asked, as its service gave no" in table
     (site.folder / ".vault-token").touch(0o600)
     (site.folder / ".vault-token").write_text(ROOT)

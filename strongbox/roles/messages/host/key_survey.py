@@ -1,0 +1,210 @@
+"""Finds the keys that stored records name, on a broker. Only names and offsets leave the host.
+
+A survey continues the previous one. It reads the new records, and looks for one record of each key
+that was found before, as retention or compaction may have removed them all.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from typing import NamedTuple
+
+from strongbox.protocol.any_server_query import (
+    ServerConnection,
+    fetch_cluster_metadata,
+    make_server_connect_function,
+    query_any_server,
+)
+from strongbox.protocol.codec import ProtocolError
+from strongbox.protocol.kafka_api import Transport
+from strongbox.protocol.record_batches import Batch, fetch_batches
+from strongbox.roles.messages.host.plaintext_search import (
+    OffsetRange,
+    fetch_topic_ids,
+    list_offset_ranges,
+)
+
+#: ``SCHEME:ID``, and for age also ``,VERSION``. Another service's versions have the same holders.
+KEY_PATTERN = r"age:[A-Za-z0-9._-]{1,64},[0-9a-f]{16}|(aws-kms|vault):[!-+\--~]{1,255}"
+MAX_KEYS = 100  # in one partition; a writer can make them up
+_HEADER_START = b"\xf8SB\x01"
+_TEXTS_AT, _TEXTS, _MAX_CACHED_HEADERS = 23, 6, 4096
+
+
+class KeySpan(NamedTuple):
+    """The offsets between which all records with a key are.
+
+    :param is_seen: this survey has read one of them.
+    """
+
+    key: str
+    first: int
+    last: int
+    is_seen: bool = False
+
+
+class PartitionKeys(NamedTuple):
+    """:param offsets: from the first record that was not read yet, to the partition's end.
+    :param spans: the keys of the records before those.
+    :param problem: why the survey could not go on, other than for lack of time.
+    """
+
+    offsets: OffsetRange
+    spans: list[KeySpan]
+    problem: str = ""
+
+
+#: Returns some batches of a partition, from the start of a range on.
+Fetch = Callable[[OffsetRange], Iterable[Batch]]
+
+
+def survey_keys(
+    connection: ServerConnection, pattern: str, before: list[PartitionKeys], limit_s: int
+) -> list[PartitionKeys]:
+    """Return the keys in each partition of the topics in a pattern, as far as the time allows.
+
+    :raises OSError, ProtocolError: if the partitions cannot be listed.
+    """
+    partitions = list_offset_ranges(connection, pattern, fetch_topic_ids(connection))
+    metadata = query_any_server(connection, fetch_cluster_metadata)
+    leaders = {(it.topic, it.number): metadata.brokers.get(it.leader) for it in metadata.partitions}
+    connect_to, deadline = make_server_connect_function(connection), time.monotonic() + limit_s
+    transports: dict[str, Transport] = {}
+    with ExitStack() as stack:
+
+        def fetch(wanted: OffsetRange) -> list[Batch]:
+            leader = leaders.get((wanted.topic, wanted.partition))
+            if not leader:
+                raise ProtocolError("it has no leader")
+            # After an error, a late response would be taken for the next one.
+            ask = transports.pop(leader, None) or stack.enter_context(connect_to(leader))
+            batches = [*fetch_batches(ask, wanted.topic, wanted.partition, wanted.start)]
+            transports[leader] = ask
+            return batches
+
+        return read_keys(partitions, before, fetch, lambda: time.monotonic() < deadline)
+
+
+def read_keys(
+    partitions: Sequence[OffsetRange],
+    before: Sequence[PartitionKeys],
+    fetch: Fetch,
+    has_time: Callable[[], bool],
+) -> list[PartitionKeys]:
+    """Read the partitions in turn, one fetch each, so that a large one hides no other."""
+    earlier = {it.offsets[:3]: it for it in before}
+    seen: dict[str, set[str]] = {}
+    readers = [
+        _PartitionReader(it, earlier.get(it[:3]), fetch, seen.setdefault(it.topic, set()))
+        for it in partitions
+    ]
+    waiting = deque((it, it.read()) for it in random.sample(readers, len(readers)))
+    while waiting and has_time():
+        reader, steps = waiting.popleft()
+        try:
+            if next(steps, False):
+                waiting.append((reader, steps))
+        except (OSError, ProtocolError) as error:
+            reader.problem = str(error) or type(error).__name__
+    return [PartitionKeys(it.unread, [*it.spans.values()], it.problem) for it in readers]
+
+
+class _PartitionReader:
+    """:param seen: the keys that were seen in any partition of the topic."""
+
+    def __init__(
+        self, stored: OffsetRange, before: PartitionKeys | None, fetch: Fetch, seen: set[str]
+    ) -> None:
+        self.unread, self.problem = stored, ""
+        self.spans: dict[str, KeySpan] = {}
+        self._fetch, self._seen = fetch, seen
+        if before and before.offsets.start <= stored.end:  # or else it was truncated or restored
+            self.unread = stored._replace(start=max(stored.start, before.offsets.start))
+            self.spans = {
+                it.key: KeySpan(it.key, max(it.first, stored.start), it.last)
+                for it in before.spans
+                if it.last >= stored.start
+            }
+
+    def read(self) -> Iterator[bool]:
+        """Update the spans, and yield True after each fetch."""
+        for key in [*self.spans]:
+            while key in self.spans and key not in self._seen:
+                self._look_for(self.spans[key])
+                yield True
+        while self.unread.start < self.unread.end:
+            self._read_new_records()
+            yield True
+
+    def _look_for(self, span: KeySpan) -> None:
+        """Shorten a span to its first record that is still stored, or drop it."""
+        found, reached = self._fetch_keys(self.unread._replace(start=span.first, end=span.last + 1))
+        if span.key in found:
+            self.spans[span.key] = span._replace(first=found[span.key][0], is_seen=True)
+            self._seen.add(span.key)
+        elif reached > span.last:
+            del self.spans[span.key]
+        else:
+            self.spans[span.key] = span._replace(first=reached)
+
+    def _read_new_records(self) -> None:
+        found, reached = self._fetch_keys(self.unread)
+        if len({*self.spans, *found}) > MAX_KEYS:
+            raise ProtocolError(f"its records name more than {MAX_KEYS} keys")
+        for key, (first, last) in found.items():
+            start = self.spans[key].first if key in self.spans else first
+            self.spans[key] = KeySpan(key, start, last, True)
+        self._seen.update(found)
+        self.unread = self.unread._replace(start=reached)
+
+    def _fetch_keys(self, wanted: OffsetRange) -> tuple[dict[str, tuple[int, int]], int]:
+        """Return each key's first and last offset in one fetch, and the offset after that."""
+        found: dict[str, tuple[int, int]] = {}
+        headers: dict[bytes, str] = {}
+        reached = wanted.start
+        for batch in self._fetch(wanted):
+            for offset, value in batch.values:
+                if wanted.start <= offset < wanted.end:
+                    for key in list_keys(value, headers):
+                        found[key] = (found[key][0] if key in found else offset, offset)
+            reached = max(reached, min(batch.end, wanted.end))
+        if reached == wanted.start:
+            raise ProtocolError(f"its leader returned no record from offset {reached}")
+        return found, reached
+
+
+def list_keys(value: bytes, headers: dict[bytes, str]) -> Iterator[str]:
+    """Yield the key of each message in a value. Kafka Streams wraps several in one.
+
+    :param headers: a cache of the key in each session header.
+    """
+    at = value.find(_HEADER_START)
+    while at >= 0:
+        header = value[at : at + int.from_bytes(value[at + 4 : at + 6], "big")]
+        key = headers.get(header)
+        if key is None:
+            key = _parse_key(header)
+            if len(headers) < _MAX_CACHED_HEADERS:
+                headers[header] = key
+        if key:
+            yield key
+        at = value.find(_HEADER_START, at + (len(header) if key else 1))
+
+
+def _parse_key(header: bytes) -> str:
+    """Return the key that a session header names; empty if these bytes are none."""
+    texts: list[str] = []
+    at = _TEXTS_AT
+    while len(texts) < _TEXTS:
+        if at >= len(header):
+            return ""
+        texts.append(header[at + 1 : at + 1 + header[at]].decode("latin-1"))
+        at += 1 + header[at]
+    scheme, key_id, version = texts[3:]
+    key = f"age:{key_id},{version}" if scheme == "age" else f"{scheme}:{key_id}"
+    return key if re.fullmatch(KEY_PATTERN, key) else ""

@@ -1,0 +1,103 @@
+"""Surveys the keys of the stored records, and hands the progress on to the next verification."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from pyinfra.api.exceptions import PyinfraError
+
+from strongbox.engine.call_format import HostCallError
+from strongbox.roles.messages.evidence import make_topic_pattern
+from strongbox.roles.messages.host.key_survey import KEY_PATTERN, KeySpan, PartitionKeys
+from strongbox.roles.messages.host.plaintext_search import OffsetRange
+from strongbox.roles.messages.recipients_without_reader import KnownReaders
+
+SURVEY_LIMIT_S = 60
+#: Takes a pattern of topics and the previous result, as `survey_keys` does.
+Survey = Callable[[str, list[PartitionKeys]], list[PartitionKeys]]
+
+
+@dataclass
+class TopicKeys:
+    """The keys of a topic's stored records, in the form of `KEY_PATTERN`.
+
+    :param seen: this verification has read a record with each.
+    :param earlier: an earlier one has, and the record may still be stored.
+    :param unread: the number of records that no verification has read.
+    """
+
+    seen: set[str] = field(default_factory=set)
+    earlier: set[str] = field(default_factory=set)
+    unread: int = 0
+    problem: str = ""
+
+
+@dataclass(frozen=True)
+class StoredKeys:
+    """:param problem: why no record could be read. *partitions* is then the previous result."""
+
+    partitions: Sequence[PartitionKeys] = ()
+    problem: str = ""
+
+    def group_by_topic(self) -> dict[str, TopicKeys]:
+        topics: dict[str, TopicKeys] = {}
+        for offsets, spans, problem in self.partitions:
+            keys = topics.setdefault(offsets.topic, TopicKeys())
+            keys.seen |= {it.key for it in spans if it.is_seen}
+            keys.earlier |= {it.key for it in spans if not it.is_seen}
+            keys.unread += offsets.end - offsets.start
+            keys.problem = keys.problem or problem
+        return topics
+
+    def format_baseline(self) -> list[str]:
+        """Return a line for each partition: ``TOPIC ID NUMBER READ FIRST:LAST:KEY ...``."""
+        lines = []
+        for offsets, spans, _ in self.partitions:
+            words = [*map(str, offsets[:4]), *(f"{it.first}:{it.last}:{it.key}" for it in spans)]
+            lines.append(" ".join(words))
+        return lines
+
+
+def survey_stored_keys(known: KnownReaders, baseline: Sequence[str], survey: Survey) -> StoredKeys:
+    """Survey the topics and mirrors that are encrypted, or once were with age."""
+    names = {*known.settings.topics, *known.history}
+    names.update(name for it in known.settings.topics.values() for name in it.mirrors)
+    names.update(name for items in known.history.values() for it in items for name in it.mirrors)
+    if not names:
+        return StoredKeys()
+    pattern = make_topic_pattern(sorted(names))
+    before = [it for it in _parse_baseline(baseline) if re.fullmatch(pattern, it.offsets.topic)]
+    try:
+        partitions = survey(pattern, before)
+    except HostCallError as error:
+        return StoredKeys(before, error.reason)
+    except PyinfraError as error:
+        return StoredKeys(before, str(error))
+    if not all(_is_plausible(it, pattern) for it in partitions):
+        return StoredKeys(before, "the broker has reported impossible topics or keys: examine it")
+    return StoredKeys(partitions)
+
+
+def _is_plausible(partition: PartitionKeys, pattern: str) -> bool:
+    offsets = partition.offsets
+    return bool(
+        re.fullmatch(pattern, offsets.topic)
+        and re.fullmatch(r"[\w.-]+ [!-~]+", f"{offsets.topic} {offsets.topic_id}")
+        and all(re.fullmatch(KEY_PATTERN, it.key) for it in partition.spans)
+    )
+
+
+def _parse_baseline(lines: Iterable[str]) -> list[PartitionKeys]:
+    """Of two lines for a partition, from reports that did not know of each other, take the last."""
+    partitions = {}
+    for line in lines:
+        with suppress(ValueError):  # its partition is then read again
+            topic, topic_id, number, read, *words = line.split(" ")
+            fields = (word.split(":", 2) for word in words)
+            spans = [KeySpan(key, int(first), int(last)) for first, last, key in fields]
+            offsets = OffsetRange(topic, topic_id, int(number), int(read), int(read))
+            partitions[offsets[:3]] = PartitionKeys(offsets, spans)
+    return [*partitions.values()]
