@@ -429,6 +429,37 @@ def test_cancelled_poll_loses_no_record(topic: Topic, reader: Decryptor, service
     assert topic.committed() == 3
 
 
+def test_cancelled_poll_does_not_overtake_a_seek(
+    topic: Topic, reader: Decryptor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Slow(Consumer):
+        def poll(self, timeout: float) -> Any:
+            record = super().poll(timeout)
+            if record is not None and record.offset() == 1:
+                has_record.set()
+                has_sought.wait(0.2)  # in vain, as the seek must wait for this call
+            return record
+
+        def seek(self, partition: TopicPartition) -> None:
+            super().seek(partition)
+            has_sought.set()
+
+    async def read() -> None:
+        async with await AsyncDecryptingConsumer(topic.config, reader) as consumer:
+            await consumer.assign([TopicPartition("orders", 0)])
+            assert (await consumer.poll()).value() == b"a"
+            polling = asyncio.ensure_future(consumer.consume(2))
+            assert await asyncio.to_thread(has_record.wait, HANGS_S)
+            polling.cancel()
+            await consumer.seek(TopicPartition("orders", 0, 0))
+            assert (await consumer.poll()).value() == b"a"
+
+    has_record, has_sought = Event(), Event()
+    monkeypatch.setattr(confluent_kafka, "Consumer", Slow)
+    topic.send(b"a", b"b")
+    asyncio.run(read())
+
+
 @pytest.mark.parametrize(
     ("config", "reason"),
     [

@@ -92,8 +92,8 @@ class Sequence:
         polling.cancel()
         with suppress(asyncio.CancelledError):
             await self._read(polling)
-        if chance.random() < 0.5:
-            await self._seek(chance)
+        for partition in chance.sample(PARTITIONS, chance.choice([0, 3])):
+            await self._seek(chance, partition)
 
     async def _name_record(self, chance):
         if self._model.last_batch:
@@ -113,8 +113,8 @@ class Sequence:
         with suppress(KafkaException):  # nothing is stored, or the group is in a rebalance
             await self._call("commit", asynchronous=chance.random() < 0.5)
 
-    async def _seek(self, chance):
-        partition = chance.choice(PARTITIONS)
+    async def _seek(self, chance, partition=None):
+        partition = chance.choice(PARTITIONS) if partition is None else partition
         distance = chance.choice([-9, -3, 0, 0, 0, 2])
         offset = min(max(self._model.moved_on[partition] + distance, 0), 40)
         if partition not in self._model.started:

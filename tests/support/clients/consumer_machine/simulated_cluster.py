@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from random import Random
+from threading import current_thread, main_thread
 from time import sleep
 
 from confluent_kafka import OFFSET_INVALID, KafkaError, KafkaException, Message, TopicPartition
@@ -65,8 +66,8 @@ class SimulatedClient:
         if self._chance.random() < 0.3:
             self._rebalance()
         record = self._take_record() if self._chance.random() < 0.9 else None
-        if self._chance.random() < 0.01:
-            sleep(0.001)  # lets another thread overtake this one
+        if self._chance.random() < 0.03 and current_thread() is not main_thread():
+            sleep(0.002)  # lets another thread overtake this one
         if record is None:
             self._cluster.now += timeout
         return record
