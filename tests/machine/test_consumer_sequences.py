@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
@@ -17,7 +18,7 @@ from lab.dist.__main__ import KAFKA_4
 from tests.machine.conftest import running
 from tests.support.clients.age_settings import make_age_settings
 from tests.support.clients.consumer_machine.real_cluster import BROKER_SETTINGS, RealCluster
-from tests.support.clients.consumer_machine.sequence import run_sequence
+from tests.support.clients.consumer_machine.sequence import raise_as_handler, run_sequence
 from tests.support.clients.consumer_machine.simulated_cluster import SimulatedCluster
 from tests.support.clients.consumer_machine.topic import TOPIC, Topic
 from tests.support.execution.thorough import THOROUGH
@@ -37,7 +38,9 @@ def choose_seeds(short, thorough):
 def settings(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(delivery, "RETRY_DELAY", 0)
     caplog.set_level(logging.ERROR, "strongbox_messages")
-    return make_age_settings(tmp_path, TOPIC)
+    former = signal.signal(signal.SIGUSR1, raise_as_handler)
+    yield make_age_settings(tmp_path, TOPIC)
+    signal.signal(signal.SIGUSR1, former)
 
 
 def test_no_sequence_loses_a_record_with_a_simulated_client(settings, monkeypatch):

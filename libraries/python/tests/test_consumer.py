@@ -262,10 +262,11 @@ def test_naming_a_record_stores_nothing_beyond_it(topic: Topic, start: Any, meth
     [
         (lambda consumer: _values(consumer.consume(3, 30)), 3),
         (lambda consumer: any(record.value() == b"c" for record in consumer.consume(3, 30)), 0),
+        (lambda consumer: consumer.store_offsets(min(consumer.consume(3, 30), key=len)), 1),
         (lambda consumer: consumer.consume(3, 30), 0),
         (lambda consumer: [consumer.poll(30) for _ in range(3)], 2),
     ],
-    ids=["whole loop", "loop left at the last record", "no loop", "polls"],
+    ids=["whole loop", "loop left at the last record", "one record named", "no loop", "polls"],
 )
 def test_with_block_stores_only_a_batch_whose_loop_has_ended(
     topic: Topic, start: Any, work: Any, committed: int
@@ -286,6 +287,8 @@ def test_refused_record_that_is_passed_a_poll_later_is_not_raised_again(
     topic.send(b"other", partition=1)
     assert consumer.poll(30).value() == b"other"
     consumer.store_offsets(refused)
+    consumer.store_offsets(offsets=[TopicPartition("orders", 0, 0)])  # by a slower worker
+    assert consumer.position([TopicPartition("orders", 0)])[0].offset == 1
     consumer.resume([TopicPartition("orders", 0)])
     assert consumer.poll().value() == b"next"
 
@@ -322,6 +325,50 @@ def test_signal_handler_that_raises_during_polls_skips_no_record(
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, former)
     assert received == [b"a", b"b", b"c"] and interruptions >= 3
+
+
+@pytest.mark.parametrize("part", ["key", "value"])
+def test_signal_handler_that_raises_in_a_deserializer_is_not_blamed_on_the_record(
+    topic: Topic, reader: Decryptor, part: str
+) -> None:
+    def stop(*_: Any) -> None:
+        raise InterruptedError("asked to stop")
+
+    def parse(data: bytes, context: Any) -> bytes:
+        if context.field == part and signals:
+            signal.raise_signal(signals.pop())
+        return data
+
+    topic.send(b"a")
+    signals, former = [signal.SIGUSR1], signal.signal(signal.SIGUSR1, stop)
+    try:
+        with DecryptingConsumer(topic.config | {"key.deserializer": parse}, reader, parse) as it:
+            it.assign([TopicPartition("orders", 0)])
+            with pytest.raises(InterruptedError, match="asked to stop"):
+                it.poll(30)
+            assert it.poll(30).value() == b"a"
+    finally:
+        signal.signal(signal.SIGUSR1, former)
+
+
+def test_asynchronous_batch_without_a_timeout_may_be_partial_and_a_cancelled_close_ends(
+    topic: Topic, reader: Decryptor
+) -> None:
+    async def read() -> None:
+        consumer = await AsyncDecryptingConsumer(topic.config, reader)
+        await consumer.assign([TopicPartition("orders", 0)])
+        assert _values(await consumer.consume(100)) == [b"a"]
+        polling = asyncio.ensure_future(consumer.poll())
+        await asyncio.sleep(0)
+        closing = asyncio.ensure_future(consumer.close())
+        await asyncio.sleep(0)
+        closing.cancel()
+        with pytest.raises(RuntimeError, match="Consumer closed"):
+            await polling
+
+    topic.send(b"a")
+    asyncio.run(read())
+    assert topic.committed() == 1
 
 
 def test_consumer_takes_the_clients_keyword_arguments(topic: Topic, start: Any) -> None:

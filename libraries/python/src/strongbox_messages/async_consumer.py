@@ -19,8 +19,7 @@ from strongbox_messages.record_decoder import RecordDecoder
 from strongbox_messages.serialization import Inner
 
 _EXECUTOR_OPTIONS = ("executor", "max_workers")
-# After these, every record is still held or has been returned.
-_HARMLESS_ERRORS = (*DECODING_ERRORS, asyncio.CancelledError)
+_FILL_TIME = 1.0  # seconds after which `consume` without a timeout returns a partial batch
 
 
 class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
@@ -60,23 +59,21 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
 
     async def poll(self, timeout: float = -1) -> Any:
         """Return the next record, or None; see `DecryptingConsumer.poll`."""
-        try:
-            return to_polled_record(await self._read(1, timeout))
-        except _HARMLESS_ERRORS:
-            raise
-        except BaseException:  # here, as a signal's handler may raise up to the last call
-            self._delivery.was_interrupted = True
-            raise
+        record = to_polled_record(await self._read(1, timeout))
+        self._delivery.is_returning = False  # no call follows, so no signal's handler runs
+        return record
 
     async def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Any]:
         """Return up to *num_messages* records; see `DecryptingConsumer.consume`."""
-        try:
-            return await self._read(num_messages, timeout)
-        except _HARMLESS_ERRORS:
-            raise
-        except BaseException:
-            self._delivery.was_interrupted = True
-            raise
+        records = await self._read(num_messages, _FILL_TIME if timeout < 0 else timeout)
+        while timeout < 0 and num_messages and not records:
+            records = await self._read(num_messages, _FILL_TIME)
+        self._delivery.is_returning = False
+        return records
+
+    async def close(self) -> None:
+        """Leave the group, also if this call is cancelled; see `DecryptingConsumer.close`."""
+        await asyncio.shield(super().close())
 
     async def __aexit__(self, error_type: object = None, *_: object) -> None:
         try:

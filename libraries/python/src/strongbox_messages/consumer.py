@@ -80,26 +80,18 @@ class DecryptingConsumer:
         :raises ConsumeError: for an error of the client or a broker.
         :raises StoppedError: when no record can be decrypted with these settings.
         """
-        try:
-            return to_polled_record(self._read(1, timeout))
-        except DECODING_ERRORS:
-            raise
-        except BaseException:  # here, as a signal's handler may raise up to the last call
-            self._delivery.was_interrupted = True
-            raise
+        record = to_polled_record(self._read(1, timeout))
+        self._delivery.is_returning = False  # no call follows, so no signal's handler runs
+        return record
 
     def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Any]:
         """Return up to *num_messages* records. The client's errors are among them.
 
         The list ends before a record that fails, and the next call raises as `poll` does.
         """
-        try:
-            return self._read(num_messages, timeout)
-        except DECODING_ERRORS:
-            raise
-        except BaseException:
-            self._delivery.was_interrupted = True
-            raise
+        records = self._read(num_messages, timeout)
+        self._delivery.is_returning = False
+        return records
 
     def close(self) -> None:
         """Leave the group. The last poll's records are read again, unless they were committed."""

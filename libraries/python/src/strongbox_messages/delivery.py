@@ -91,13 +91,14 @@ class Delivery:
         self._unfinished: list[Any] = []
         self._batch = Batch()
         # By partition: where the client continues if no record is held or unfinished, the last
-        # record that failed, and the last offset that the application stored or committed.
+        # record that failed, and the highest offset that the application stored or committed.
         self._next: dict[_Partition, int] = {}
         self._failed: dict[_Partition, Any] = {}
         self._named: dict[_Partition, int] = {}
-        #: Set by any poll that an exception ends, unless it is one of `DECODING_ERRORS`.
-        self.was_interrupted = False
-        self._is_closing = False
+        self._was_interrupted = self._is_closing = False
+        #: True from `deliver` until the consumer, as its last act, returns the records. Should a
+        #: signal's handler raise before that, the application has not got them.
+        self.is_returning = False
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._client, name)
@@ -113,12 +114,16 @@ class Delivery:
     def fetch(self, poll: Poll) -> bool:
         """Finish the last poll's records, and hold more. Return false to be called again."""
         try:
+            if self.is_returning:
+                self._take_back({*map(_partition_of, self._unfinished)})
+                self.is_returning = False
+            self._recover()
             self._finish()
             if self._held and self._held[0] is self._failed.get(_partition_of(self._held[0])):
                 self._retry_later(self._held[0], poll)
             return self._fill(poll)
         except BaseException:
-            self.was_interrupted = True
+            self._was_interrupted = True
             raise
 
     def list_held(self, count: int) -> list[Any]:
@@ -127,6 +132,7 @@ class Delivery:
 
     def deliver(self, decoded: Iterable[Decoded]) -> Batch:
         """Return the records for the application, except those rewound since `list_held`."""
+        self.is_returning = True
         self._batch = batch = Batch()
         held = self._held
         for record, key, value in decoded:
@@ -152,8 +158,8 @@ class Delivery:
         raise error
 
     def finish_exhausted_batch(self) -> None:
-        """Finish the last poll's records if the application has looped over all of them."""
-        if self._batch.is_exhausted:
+        """Finish the last poll's records if the application has looped over all, and named none."""
+        if self._batch.is_exhausted and not self._is_closing:
             self._finish()
 
     def store_offsets(self, message: Any = None, offsets: Any = None) -> None:
@@ -163,7 +169,7 @@ class Delivery:
 
     def commit(self, message: Any = None, offsets: Any = None, *more: Any, **options: Any) -> Any:
         """Commit these offsets as `store_offsets` stores them, or else all returned records."""
-        if message is None and offsets is None:
+        if message is None and offsets is None and not self.is_returning:
             self._finish()
         result = self._client.commit(message, offsets, *more, **options)
         self._note_named(message, offsets)
@@ -172,7 +178,8 @@ class Delivery:
     def position(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
         """Return the offset of the next record that the application gets, for each partition."""
         self._recover()
-        first_held = _find_first_offsets(self._held)
+        not_returned = self._unfinished if self.is_returning else ()
+        first_held = _find_first_offsets(chain(not_returned, self._held))
         positions = []
         for item in self._client.position(partitions):
             partition = item.topic, item.partition
@@ -237,7 +244,7 @@ class Delivery:
 
     def close(self) -> None:
         """Close the client. Unfinished records are not stored, whatever a callback commits."""
-        self._is_closing, self.was_interrupted = True, False
+        self._is_closing, self._was_interrupted = True, False
         for record in reversed(self._unfinished):
             partition = _partition_of(record)
             if record.offset() >= self._named.get(partition, 0):
@@ -264,8 +271,6 @@ class Delivery:
         return True
 
     def _finish(self) -> None:
-        if self.was_interrupted:
-            self._recover()
         last_records = {(it.topic(), it.partition()): it for it in self._unfinished}
         for partition, record in last_records.items():
             self._next[partition] = record.offset() + 1
@@ -275,10 +280,9 @@ class Delivery:
         self._unfinished = []
 
     def _recover(self) -> None:
-        """Fetch again what an interrupted poll took from the client, and may not have returned."""
-        if not self.was_interrupted:
+        """Fetch the record again that an exception in `fetch` may have cost."""
+        if not self._was_interrupted:
             return
-        self._take_back({*map(_partition_of, self._unfinished)})
         assignment = self._client.assignment()
         held = {_partition_of(it): it.offset() + 1 for it in self._held if it.error() is None}
         expected = self._next | held
@@ -288,7 +292,7 @@ class Delivery:
             if item.offset > 0 and item.offset != expected.get(partition):
                 # The discarded record, or a transaction's marker, which the client passes again.
                 self._seek_back(partition, item.offset - 1)
-        self.was_interrupted = False
+        self._was_interrupted = False
 
     def _rebalance(
         self, callback: _Callback | None, is_leaving: bool, _: object, items: list[TopicPartition]
@@ -334,11 +338,18 @@ class Delivery:
         named = {(it.topic, it.partition): it.offset for it in offsets or () if it.offset >= 0}
         if message is not None:
             named[_partition_of(message)] = message.offset() + 1
-        self._named |= named
-        for _ in self._failed.keys() & named:
-            if (passed := next(filter(self._is_passed, self._held), None)) is not None:
-                self._held.remove(passed)
-                self._skip_passed(passed)
+        if named:
+            self._batch = Batch()  # the application says itself how far it has come
+        for partition, offset in named.items():
+            self._named[partition] = max(offset, self._named.get(partition, 0))
+            failed = self._failed.get(partition)
+            if failed is None or not self._is_passed(failed):
+                continue
+            if self._next.get(partition) == failed.offset():
+                self._next[partition] += 1
+            if (held := next(filter(self._is_passed, self._held), None)) is not None:
+                self._held.remove(held)
+                self._skip_passed(held)
 
     def _list_known(self) -> set[_Partition]:
         records = chain(self._unfinished, self._held)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import signal
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from traceback import walk_tb
@@ -28,6 +29,14 @@ def is_async(inner: object) -> bool:
         base.__module__.startswith("confluent_kafka.") and base.__name__.startswith("Async")
         for base in type(inner).__mro__
     )
+
+
+def is_from_signal_handler(error: Exception) -> bool:
+    """Return whether a function that is installed as a signal's handler has raised this."""
+    handlers = map(signal.getsignal, signal.valid_signals())
+    functions = (getattr(handler, "func", handler) for handler in handlers)  # of a partial
+    codes = {getattr(function, "__code__", None) for function in functions}
+    return any(frame.f_code in codes for frame, _ in walk_tb(error.__traceback__))
 
 
 def serialize(inner: Callable[..., Any], topic: str, *arguments: Any) -> Any:
@@ -78,6 +87,8 @@ def deserialize(
     try:
         value = inner(message, context)
     except Exception as error:
+        if is_from_signal_handler(error):
+            raise
         failure = _without_plaintext(error, topic, "deserializer", advise())
     else:
         if inspect.isawaitable(value) and (
@@ -97,6 +108,8 @@ async def _await_value(
     try:
         value = await pending
     except Exception as error:
+        if is_from_signal_handler(error):
+            raise
         failure = _without_plaintext(error, topic, "deserializer", advise())
     else:
         if value is not None or is_null:

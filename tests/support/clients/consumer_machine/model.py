@@ -17,7 +17,7 @@ class Model:
         self.moved_on = [0 for _ in PARTITIONS]  # no poll may continue beyond these
         self.exact = {}  # where a partition must continue, unless a repetition is allowed
         self.at_most = {}  # where a seek has led, until the next record or rebalance
-        self.last_batch = []
+        self.last_batch, self.earlier_batch = [], []
         self.started = set()  # the partitions that have had a record since their assignment
         self.paused = set()
         self.passed = set()  # records that failed, and need not come again after a rebalance
@@ -25,7 +25,7 @@ class Model:
     def finish_last_batch(self):
         for record in self.last_batch:
             self.move_on(record.partition(), record.offset() + 1, self._stores_offsets)
-        self.last_batch = []
+        self.last_batch, self.earlier_batch = [], self.last_batch or self.earlier_batch
 
     def move_on(self, partition, offset, is_finished=True):
         self.moved_on[partition] = max(self.moved_on[partition], offset)

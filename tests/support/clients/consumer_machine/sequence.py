@@ -12,7 +12,7 @@ from uuid import uuid4
 
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.error import ConsumeError, ValueDeserializationError
-from strongbox_messages import AsyncDecryptingConsumer, DecryptingConsumer
+from strongbox_messages import AsyncDecryptingConsumer, DecryptingConsumer, DecryptionError
 
 from tests.support.clients.consumer_machine.model import Model
 from tests.support.clients.consumer_machine.simulated_cluster import SimulatedClient
@@ -31,6 +31,10 @@ GROUPS = {
 
 class InjectedError(Exception):
     """Raised by one of the application's callbacks, or as by a signal's handler."""
+
+
+class DeserializerError(Exception):
+    """A failure of the application's deserializer that does not repeat."""
 
 
 class Sequence:
@@ -83,7 +87,14 @@ class Sequence:
         await self._read(self._call("consume", chance.choice([1, 5, 200]), 0.05))
 
     async def _poll_with_signal(self, chance):
-        with _raising_at(int(2 ** chance.uniform(0, 9))):
+        def commit_and_raise():
+            with suppress(KafkaException):
+                self._consumer.commit()
+            raise_as_handler()
+
+        commits = not self._is_async and chance.random() < 0.3
+        handler = commit_and_raise if commits else raise_as_handler
+        with _signal_at(int(2 ** chance.uniform(0, 9)), handler):
             await self._read(self._call(*_draw_poll(chance)))
 
     async def _cancel_poll(self, chance):
@@ -96,8 +107,8 @@ class Sequence:
             await self._seek(chance, partition)
 
     async def _name_record(self, chance):
-        if self._model.last_batch:
-            await self._name(chance, chance.choice(self._model.last_batch))
+        if records := self._model.last_batch or self._model.earlier_batch:
+            await self._name(chance, chance.choice(records))
 
     async def _pass_failed(self, chance):
         for partition, record in [*self._failed.items()]:
@@ -159,10 +170,13 @@ class Sequence:
 
     async def _close(self, chance):
         self._stop_rival()
-        way = chance.choice(["close", "handler", "error", "break", "loop", "poll"])
+        way = chance.choice(["close", "handler", "error", "break", "loop", "copy", "poll"])
         self.history.append(way)
         if way == "poll":
             await self._read(self._call("poll", 0.05))
+        elif way == "copy" and self._model.last_batch and self._batch:
+            if not await self._name(chance, next(it for it in [*self._batch] if not it.error())):
+                way = "error"
         elif way in ("break", "loop"):
             for _ in self._batch:
                 if way == "break":
@@ -279,7 +293,7 @@ class Sequence:
     def _raise_if_armed(self, callback):
         if callback in self._armed:
             self._armed.discard(callback)
-            raise InjectedError(callback)
+            raise (DeserializerError if callback == "inner" else InjectedError)(callback)
 
     def _as_callback(self, function):
         def call_now(*arguments):
@@ -300,6 +314,9 @@ class Sequence:
         except ValueDeserializationError as error:
             record = error.kafka_message
             self.history.append(("failed", record.partition(), record.offset()))
+            is_refused = isinstance(error.exception, DecryptionError)
+            is_inners = DeserializerError.__name__ in str(error)
+            assert is_refused or is_inners, f"the record was blamed for {error}"
             self._model.receive_failure(record)
             self._failed[record.partition()] = record
         except ConsumeError as error:
@@ -342,6 +359,11 @@ class Sequence:
         self._end_rival = None
 
 
+def raise_as_handler(*_):
+    """Raise. Tests install this as a signal's handler, by which the library knows it for one."""
+    raise InjectedError
+
+
 def run_sequence(cluster, topic, decryptor, seed):
     """Run the seed's sequence. A failure has its history."""
     sequence = Sequence(cluster, topic, decryptor, seed)
@@ -353,8 +375,8 @@ def run_sequence(cluster, topic, decryptor, seed):
 
 
 @contextmanager
-def _raising_at(count):
-    """Raise in this thread at the *count*-th point of a poll at which a signal's handler can run.
+def _signal_at(count, handler):
+    """Call a handler in this thread at the *count*-th point of a poll at which a signal's can run.
 
     These are the start of a function and the return from one in C, such as the client's ``poll``.
     """
@@ -366,7 +388,7 @@ def _raising_at(count):
         if event in ("call", "c_return") and _is_in_poll(frame):
             count -= 1
             if count == 0:
-                raise InjectedError
+                handler()
 
     sys.setprofile(profile)
     try:
