@@ -27,7 +27,7 @@ CA, ANCHOR, BUNDLE = Path("ca/payments"), Path("ca-trust/payments"), Path("clien
 
 
 def since(first):
-    return pytest.mark.parametrize("number", range(first, 10))
+    return pytest.mark.parametrize("number", range(first, 11))
 
 
 @pytest.fixture

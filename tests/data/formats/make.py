@@ -37,8 +37,8 @@ brokers = [
 ]
 """
 _ENCRYPT = """
-from strongbox_messages import Writer, load
-value = Writer(load("clients/payments/messages.properties")).encrypt(b"hello", "orders")
+from strongbox_messages import {encryptor} as Encryptor, {load} as load
+value = Encryptor(load("clients/payments/messages.properties")).encrypt(b"hello", "orders")
 open("message", "wb").write(value)
 """
 # What `strongbox revoke` and deploys write, as those need hosts.
@@ -56,6 +56,16 @@ _ANCHOR_REVOCATIONS = """
 from strongbox.roles.tls.pki import revoked_clients
 revocation_list.update(folder, add=["shop"], anchor=anchor)
 revoked_clients.update_anchored_revocations(anchor, revoked_clients.CERTIFICATES, [str(entry)])
+"""
+_REVOKE_SINCE_10 = """
+from pathlib import Path
+from strongbox.pki import revoked_certificates
+from strongbox.pki.host.revocation_entry import RevocationEntry
+from strongbox.roles.access import revocation_list
+folder, anchor = Path("ca/payments"), Path("ca-trust/payments")
+entry = RevocationEntry("CN=shop,OU=clients,O=payments", "a1")
+revoked_certificates.add_revoked_certificates(anchor, [entry])
+revocation_list.update(folder, anchor, add=["shop"])
 """
 _AUDIT = """
 import sys
@@ -97,18 +107,23 @@ def write_folder(number: int, tree: Path, folder: Path) -> None:
     if number > 1:
         identity = pyrage.x25519.Identity.generate()
         (folder / "reader.age").write_text(f"{identity}\n")
-        settings["access_rights"] = {"billing": {"consumes": ["orders"]}}
+        acls = "access_acls" if number >= 10 else "access_rights"
+        settings[acls] = {"billing": {"consumes": ["orders"]}}
         topic = {"keys": ["age:orders"], "writers": ["payments"], "readers": ["billing"]}
         settings["messages_topics"] = {"orders": topic}
         settings["messages_age_recipients"] = {"orders": [str(identity.to_public())]}
         settings["messages_age_identity_file"] = "/etc/reader.age"
     (folder / "cluster.py").write_text(_INVENTORY.format(settings=settings))
     run(command, "ca", "init", "-i", "cluster.py")
+    issue = ("clients", "issue") if number >= 10 else ("client",)
     for who in (["payments"], ["billing"], ["admin", "--operator"]):
-        run(command, "client", "-i", "cluster.py", *who)
-    if number > 1:
-        run(_ENCRYPT)
-    if number >= 7:
+        run(command, *issue, "-i", "cluster.py", *who)
+    if number >= 10:
+        run(_ENCRYPT.format(encryptor="Encryptor", load="load_properties"))
+        run(_REVOKE_SINCE_10)
+    elif number > 1:
+        run(_ENCRYPT.format(encryptor="Writer", load="load"))
+    if 7 <= number < 10:
         run(_REVOKE + _ANCHOR_REVOCATIONS * (number >= 9))
 
 
