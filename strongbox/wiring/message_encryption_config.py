@@ -27,8 +27,8 @@ from strongbox.roles.clients.client_bundle import (
     ClientCertIssuer,
     remove_compression_property,
     render_java_properties,
-    to_spring_properties,
 )
+from strongbox.roles.clients.spring_properties import to_spring_properties
 from strongbox.roles.messages import files, recipient_history, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.messages.recipients_without_reader import KnownReaders

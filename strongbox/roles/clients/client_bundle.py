@@ -51,6 +51,7 @@ from strongbox.roles.clients.oauth_config import (
     OAuthClientConfig,
     escape_jaas_value,
 )
+from strongbox.roles.clients.spring_properties import to_spring_properties
 from strongbox.roles.clients.standalone.client_properties import (
     is_java_config,
     parse_client_properties,
@@ -85,13 +86,6 @@ SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES = (
 _MAY_HOLD = FILES | {SIGNING_KEY, MESSAGES, JAVA_MESSAGES, SPRING_MESSAGES, PROVIDER, LOGIN}
 # Files for old Java clients, which do not support OIDC; left out of OIDC bundles.
 _PKCS12_FILES = {JAVA_12, TRUSTSTORE_12, PASSWORD}
-# Properties that Spring Boot sets itself, so they need Spring's own names.
-_SPRING = {
-    "bootstrap.servers": "bootstrap-servers",
-    "value.serializer": "producer.value-serializer",
-    "value.deserializer": "consumer.value-deserializer",
-    "enable.auto.commit": "consumer.enable-auto-commit",
-}
 
 # A property of both Java and librdkafka, and the comment that explains it in the files.
 COMPRESSION, LZ4 = "compression.type", "lz4"
@@ -733,7 +727,8 @@ def _render_java_files(
     since = _find_oldest_java_client(client, has_keystore=bool(keystores))
     pem = list_comments(f"Java clients from Kafka {since} on")
     pkcs12 = list_comments("Java clients before that, with Java 8u301, 11.0.12 or any from 12 on")
-    spring = list_comments(f"Spring Boot 3, by spring.config.import=file:{place}/{SPRING}")
+    spring = list_comments(f"Spring Boot 3 or 4, by spring.config.import=file:{place}/{SPRING}")
+    spring.append("# ${NAME:VALUE} is the application's own setting NAME, or else VALUE.")
     return {
         JAVA: render_java_properties(pem, pem_settings),
         JAVA_12: render_java_properties([*pkcs12, *pkcs12_notes], pkcs12_settings),
@@ -806,19 +801,9 @@ def _java_tls_settings(
     }
 
 
-def to_spring_properties(settings: Mapping[str, str]) -> dict[str, str]:
-    """Convert a Java client's properties to Spring Boot's ``spring.kafka.*`` names."""
-    # Spring expands ${NAME}, so a literal '$' before '{' is written as a placeholder with the
-    # default '$'.
-    return {
-        f"spring.kafka.{_SPRING.get(name, f'properties.{name}')}": value.replace("${", "${:$}{")
-        for name, value in settings.items()
-    }
-
-
 def remove_compression_property(properties: bytes) -> bytes:
     """Remove compression.type from a properties file, as encrypted messages do not compress."""
-    return re.sub(rb"(?m)^(# |spring\.kafka\.properties\.)?compression\.type.*\n", b"", properties)
+    return re.sub(rb"(?m)^(# |spring\.kafka\.properties\[)?compression\.type.*\n", b"", properties)
 
 
 def render_java_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:

@@ -33,6 +33,7 @@ from typing import TypeVar, cast
 
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memory_pem_path
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import HEARTBEAT, metadata_request, parse_metadata
 from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
 from strongbox.roles.clients.standalone.age_identity import RECIPIENTS_COMMENT, check_age_identity
@@ -64,6 +65,7 @@ from strongbox.roles.clients.standalone.oauth import (
     parse_token_requirements,
 )
 from strongbox.roles.clients.standalone.own_key import CERTIFICATE, suggest_combining
+from strongbox.roles.clients.standalone.spring_overrides import find_overridden_settings
 from strongbox.roles.clients.standalone.token_claims import (
     check_broker_accepts_token,
     check_client_accepts_token,
@@ -760,19 +762,28 @@ def run_and_print_check(what: str, look: Callable[[], Found], remedy: str = "") 
     return result
 
 
-def _follow_spring_import(path: Path) -> Path:
-    """Return the file to check: *path*, or the one with Kafka's settings that it imports."""
+def _follow_spring_import(path: Path) -> tuple[Path, bool]:
+    """Return the file to check: *path*, or the one with Kafka's settings that it imports. Also
+    return whether all settings in *path* take effect.
+    """
     try:
         data = path.read_bytes()
     except OSError:
-        return path  # the first check reports that
+        return path, True  # the first check reports that
     imported = find_spring_import(path, data)
     if not imported:
-        return path
+        return path, True
+    overridden = {}
+    with suppress(OSError, ValueError):  # likewise
+        bundle = parse_java_properties(imported.read_bytes().decode("latin-1"))
+        overridden = find_overridden_settings(path, data, bundle)
     print(f"note  {path} imports {imported}: only that file is checked")
-    if names := list_own_connection_settings(data):
+    names = [name for name in list_own_connection_settings(path, data) if name not in overridden]
+    if names:
         print(f"      these settings may change how the client connects: {', '.join(names)}")
-    return imported
+    for name, (kafka_name, remedy) in overridden.items():
+        print(f"FAIL  {name}: it is overridden by the bundle's {kafka_name}\n      {remedy}")
+    return imported, not overridden
 
 
 def _parse_arguments() -> argparse.Namespace:
@@ -877,7 +888,8 @@ def main() -> int:
     args = _parse_arguments()
     # Names from files may have characters that the terminal cannot encode.
     cast(TextIOWrapper, sys.stdout).reconfigure(errors="backslashreplace")
-    path = _follow_spring_import(args.properties or _find_properties_beside_script())
+    given = args.properties or _find_properties_beside_script()
+    path, is_all_effective = _follow_spring_import(given)
 
     # Without settings and credentials, nothing else can be checked.
     client = run_and_print_check(str(path), partial(load_client_config, path))
@@ -896,7 +908,7 @@ def main() -> int:
         send = partial(send_authenticated_request, settings, context, reached[0])
         principal = find_client_principal(path, settings)
         passed.append(_check_acls(send, principal, args.topic, args.group))
-    return 0 if all(passed) else 1
+    return 0 if is_all_effective and all(passed) else 1
 
 
 if __name__ == "__main__":

@@ -29,7 +29,11 @@ _JAVA_EQUIVALENTS = {
     "https.ca.location": "sasl.ssl.truststore.location",
 }
 _ONLY_JAVA = r"(?:ssl\.truststore|ssl\.keystore\.(?:type|key|certificate)|sasl\.jaas)\."
-_SPRING = "spring.kafka.properties."
+_SPRING, _SPRING_SERVERS = "spring.kafka.properties", "spring.kafka.bootstrap-servers"
+#: The prefix under which a bundle's file for Spring has values that cannot be in a placeholder.
+SPRING_VALUES = "strongbox.bundle."
+_SPRING_PREFIX = re.compile(r"^spring\.kafka\.(?:properties\.|\w+\.properties\.(?=value\.))")
+_SPRING_PLACEHOLDER = re.compile(r"\$\{((?:spring\.kafka|strongbox\.bundle)\.[^:]+)(?::(.*))?\}")
 _MARK = "\xef\xbb\xbf"  # UTF-8's byte-order mark in Latin-1
 # A JAAS token: whitespace or a comment, a quoted or bare word, a number, or punctuation.
 _TOKEN = re.compile(
@@ -66,7 +70,13 @@ def parse_client_properties(data: bytes) -> dict[str, str]:
 
 
 def _is_java_file(text: str) -> bool:
-    return bool(re.search(rf"(?:\A|[\r\n])(?:{_MARK})?{BLANKS}(?:{_SPRING})?{_ONLY_JAVA}", text))
+    line = rf"(?:\A|[\r\n])(?:{_MARK})?{BLANKS}(?:{_SPRING}\.)?{_ONLY_JAVA}"
+    return bool(re.search(line, _remove_brackets(text)))
+
+
+def _remove_brackets(name: str) -> str:
+    """Turn Spring's ``a[b.c]`` and ``a.[b.c]`` into ``a.b.c``."""
+    return re.sub(r"\.?\[", ".", name).replace("]", "")
 
 
 def refuse_invisible_characters(data: bytes) -> None:
@@ -87,8 +97,10 @@ def refuse_invisible_characters(data: bytes) -> None:
         properties = {name: value for name, _, value in lines}
     for name, value in properties.items():
         # Only up to the first odd character: a secret may follow, if that replaced the '='.
-        start = re.match(r"[^!-~]*([A-Za-z][A-Za-z0-9._-]*)", name)
-        if not start or (_SPRING in text and not start[1].startswith("spring.kafka")):
+        start = re.match(r"[^!-~]*([A-Za-z][A-Za-z0-9._\[\]-]*)", name)
+        if not start:
+            continue
+        if _SPRING in text and not start[1].startswith(("spring.kafka", SPRING_VALUES)):
             continue
         for where, part in (("name", name), ("value", _drop_free_text(name, value))):
             for character in filter(_is_pasted_character, part):
@@ -120,16 +132,29 @@ def is_java_config(settings: Mapping[str, str]) -> bool:
     return any(re.match(_ONLY_JAVA, name) for name in settings)
 
 
+def convert_spring_properties(spring: Mapping[str, str]) -> dict[str, str]:
+    """Return a Spring Boot file's properties by Kafka's names, without a bundle's placeholders."""
+    java = {"bootstrap.servers": spring.get(_SPRING_SERVERS, "")}
+    for name, value in spring.items():
+        if not name.startswith((SPRING_VALUES, _SPRING_SERVERS)):
+            kafka_name = _SPRING_PREFIX.sub("", _remove_brackets(name))
+            java[kafka_name] = _resolve_placeholder(value, spring).replace("${:$}", "$")
+    return java
+
+
+def _resolve_placeholder(value: str, spring: Mapping[str, str]) -> str:
+    unused = dict(spring)  # a circular reference must end
+    while found := _SPRING_PLACEHOLDER.fullmatch(value):
+        value = unused.pop(found[1], found[2] or "")
+    return value
+
+
 def _add_librdkafka_names(java: Mapping[str, str]) -> dict[str, str]:
     """Return a Java or Spring client's properties, with librdkafka's names and the JAAS options
     added.
     """
     if any(name.startswith(_SPRING) for name in java):
-        servers = java.get("spring.kafka.bootstrap-servers", "")
-        java = {
-            name.replace(_SPRING, ""): value.replace("${:$}", "$") for name, value in java.items()
-        }
-        java.setdefault("bootstrap.servers", servers)
+        java = convert_spring_properties(java)
     # Kafka trims spaces and control characters around a value.
     settings = {name: value.strip("".join(map(chr, range(33)))) for name, value in java.items()}
     for name in settings:

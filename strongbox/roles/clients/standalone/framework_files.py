@@ -24,6 +24,10 @@ _SPRING_LINE = re.compile(r"(?m)^(?:\xef\xbb\xbf)?\s*spring[.:]")
 _OTHER_LINE = re.compile(
     r"""(?m)^\s*["']?(?:[\w%.-]+\.security\.protocol|kafka:|mp\.messaging\.|strongbox\.domain)"""
 )
+# A key, quoted or not; in a flow collection also a bracket or a value.
+_YAML_KEY = r"""(?P<key>"[^"]*"|'[^']*'|[^\s#{},"'][^\s{},]*?) *:(?=\s|$)"""
+_YAML_LINE = re.compile(rf"(?P<indent> *)(?:-\s|{_YAML_KEY})(?P<value>.*?)(?:\s#.*)?")
+_YAML_FLOW = re.compile(rf"""{_YAML_KEY} *(?P<value>\{{|"[^"]*"|'[^']*'|\[.*?\]|[^,}}]*)|\}}""")
 _CONNECTION_SETTING = re.compile(r"spring\.kafka\..*\b(?:bootstrap|security|ssl|sasl|jaas)")
 
 
@@ -49,8 +53,57 @@ def find_spring_import(path: Path, data: bytes) -> Path | None:
     return None
 
 
+def is_yaml(path: Path) -> bool:
+    return path.suffix in (".yml", ".yaml")
+
+
+def parse_spring_documents(path: Path, data: bytes) -> list[dict[str, str]]:
+    """Return the settings in each document of a Spring Boot file. Commas join a list's items."""
+    if is_yaml(path):
+        parts = re.split(r"(?m)^---.*", data.decode("utf-8-sig", "replace"))
+        return [_flatten_yaml(part) for part in parts]
+    documents = []
+    for content in re.split(rb"(?m)^[#!]---[ \t\r]*$", data):
+        document: dict[str, str] = {}
+        for name, value in _parse_or_empty(content).items():
+            _append_item(document, re.sub(r"\[\d+\]$", "", name), value)
+        documents.append(document)
+    return documents
+
+
+def _append_item(document: dict[str, str], name: str, item: str) -> None:
+    document[name] = f"{document[name]},{item}" if document.get(name) else item
+
+
+def _flatten_yaml(text: str) -> dict[str, str]:
+    """Return a YAML document's values by their dotted paths. Aliases are not followed."""
+    document: dict[str, str] = {}
+    parents: dict[int, str] = {}  # keys by their indentation
+    for line in filter(None, map(_YAML_LINE.fullmatch, text.splitlines())):
+        if line["key"]:
+            indent = len(line["indent"])
+            parents = {at: key for at, key in parents.items() if at < indent}
+            parents[indent] = line["key"]
+        _add_yaml_value(document, [*parents.values()], line["value"].strip())
+    return document
+
+
+def _add_yaml_value(document: dict[str, str], keys: list[str], value: str) -> None:
+    if not value.startswith("{"):
+        name = ".".join(key.strip("\"'") for key in keys).replace(".[", "[")
+        _append_item(document, name, re.sub("[\"']", "", value).strip("[] "))
+        return
+    for token in _YAML_FLOW.finditer(value[1:]):
+        if not token["key"]:
+            keys = keys[:-1]
+        elif token["value"] == "{":
+            keys = [*keys, token["key"]]
+        else:
+            _add_yaml_value(document, [*keys, token["key"]], token["value"])
+
+
 def _list_imports(path: Path, data: bytes) -> list[str]:
-    if path.suffix in (".yml", ".yaml"):
+    if is_yaml(path):
         values = _YAML_LOCATION.findall(data.decode("utf-8", "replace"))
     else:
         properties = _parse_or_empty(data)
@@ -71,9 +124,14 @@ def _expand_placeholder(found: re.Match[str]) -> str:
     return os.environ.get(re.sub(r"[.-]", "_", found[1]).upper(), default)
 
 
-def list_own_connection_settings(data: bytes) -> list[str]:
-    """Return the names in a Spring properties file that may change how its clients connect."""
-    return [name for name in _parse_or_empty(data) if _CONNECTION_SETTING.match(name)]
+def list_own_connection_settings(path: Path, data: bytes) -> list[str]:
+    """Return the names in a Spring Boot file that may change how its clients connect."""
+    return [
+        name
+        for document in parse_spring_documents(path, data)
+        for name, value in document.items()
+        if value and _CONNECTION_SETTING.match(name)
+    ]
 
 
 def suggest_bundle_file(data: bytes) -> str:

@@ -33,6 +33,7 @@ from strongbox.roles.clients.client_bundle import (
     ScramLogin,
     create_bundle,
 )
+from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.support.pki.tls import CLUSTER, YEAR, build, make_cluster, with_anchor
 from tests.support.roles.tls.keystores import Files, handshake
@@ -120,20 +121,20 @@ def test_properties_use_ssl_and_point_at_existing_store_files(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize(
-    ("name", "prefix", "timeout"),
+    ("name", "timeout"),
     [
-        ("client.properties", "", "request.timeout.ms"),
-        ("client-pkcs12.properties", "", "request.timeout.ms"),
-        ("client-spring.properties", "spring.kafka.properties.", "request.timeout.ms"),
-        ("librdkafka.properties", "", "socket.timeout.ms"),
+        ("client.properties", "request.timeout.ms"),
+        ("client-pkcs12.properties", "request.timeout.ms"),
+        ("client-spring.properties", "request.timeout.ms"),
+        ("librdkafka.properties", "socket.timeout.ms"),
     ],
 )
 def test_producers_write_safely_and_give_up_on_a_frozen_broker(
-    tmp_path: Path, name: str, prefix: str, timeout: str
+    tmp_path: Path, name: str, timeout: str
 ) -> None:
-    values = properties(make(tmp_path).folder / name)
+    values = parse_client_properties((make(tmp_path).folder / name).read_bytes())
     expected = {"acks": "all", "enable.idempotence": "true", "linger.ms": "5", timeout: "20000"}
-    assert {key: values.get(prefix + key) for key in expected} == expected
+    assert {key: values.get(key) for key in expected} == expected
 
 
 def test_only_the_pkcs12_properties_contain_the_store_password(tmp_path: Path) -> None:
@@ -183,15 +184,15 @@ def test_location_option_sets_the_store_paths_in_the_properties(
     assert str(tmp_path).encode() not in b"".join(files.values())
 
 
-def test_spring_properties_match_the_java_properties(tmp_path: Path) -> None:
-    login = ScramLogin("SCRAM-SHA-512", Secret("a ${user.home} b"))
+@pytest.mark.parametrize("password", ["a secret word", "a ${user.home} b", 'a }"\\ b'])
+def test_spring_properties_match_the_java_properties(tmp_path: Path, password: str) -> None:
+    login = ScramLogin("SCRAM-SHA-512", Secret(password))
     folder = make(tmp_path, bootstrap=["a:1", "b:1"], listener="P", login=login).folder
-    java = properties(folder / "client.properties")
-    spring = properties(folder / "client-spring.properties")
-    assert spring.pop("spring.kafka.bootstrap-servers") == java.pop("bootstrap.servers")
-    found = {name.removeprefix("spring.kafka.properties."): spring[name] for name in spring}
-    assert "${:$}{user.home}" in found["sasl.jaas.config"]
-    assert {name: value.replace("${:$}", "$") for name, value in found.items()} == java
+    java, spring = (folder / f"client{of}.properties" for of in ("", "-spring"))
+    assert "${user.home}" not in spring.read_text()
+    assert parse_client_properties(spring.read_bytes()) == parse_client_properties(
+        java.read_bytes()
+    )
 
 
 def test_header_comment_of_client_properties_names_the_supported_java_clients(

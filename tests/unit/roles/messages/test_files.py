@@ -9,6 +9,7 @@ from strongbox_messages import SettingsError as LibraryError
 from strongbox_messages.serialization import ValueDeserializer
 
 from strongbox.inventory.cluster import RawInventoryHost
+from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from tests.support.roles.messages.bundles import INVENTORY, ORDERS
 from tests.support.roles.messages.bundles import site as site
 
@@ -218,11 +219,10 @@ def test_java_properties_configure_the_encrypting_and_decrypting_serdes(site):
     assert "value.deserializer=strongbox.messages.DecryptingDeserializer\n" in decrypts
     assert "strongbox.settings.file=/etc/billing/messages.properties\n" in decrypts
     spring = site.bundle("billing", "client-messages-spring.properties").read_text()
-    assert "properties.strongbox.settings.file=/etc/billing/messages.properties\n" in spring
     assert "import=file:/etc/billing/client-messages-spring.properties:" in spring.splitlines()[0]
-    assert "consumer.value-deserializer=strongbox.messages.DecryptingDeserializer\n" in spring
+    assert parse_client_properties(spring.encode()) == parse_client_properties(decrypts.encode())
     assert "enable.auto.commit=false\nauto.offset.reset=earliest\n" in decrypts
-    for text in (encrypts, decrypts, spring):
+    for text in (encrypts, decrypts):
         assert "interceptor.classes=strongbox.messages.PlaintextGuard\n" in text
     assert "JmxReporter,strongbox.messages.PlaintextGuardCheck\n" in encrypts
     assert "metric.reporters" not in decrypts
