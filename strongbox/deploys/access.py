@@ -14,6 +14,7 @@ from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
@@ -31,6 +32,7 @@ from strongbox.wiring.access import (
     load_cluster_revocations,
 )
 from strongbox.wiring.client_certificates import build_revocation_scope
+from strongbox.workflows.clients.outdated_bundles import list_bundle_renewal_steps
 
 NEEDS = DeployNeeds(kafka=True)
 
@@ -49,6 +51,8 @@ def access() -> None:
     messages = cluster.message_encryption_settings
     advise = partial(describe_access_after_acl_removal, cluster.name, messages)
     apply_declared_access(desired, connections, deferred, cluster.any_host.access.acls, advise)
+    for step in once_per_run("bundles to renew", lambda: list_bundle_renewal_steps(cluster)):
+        add_next_step(step)
     context = get_host_context(cluster, host.name)
     broker = context.broker if host.name in cluster.brokers else None
     sizes = (

@@ -47,11 +47,13 @@ FOLDER = "issued"
 METRICS = "METRICS"
 #: The option ``key`` of a client that sent a CSR.
 OWN_KEY = "own"
+#: The option ``role`` of a client whose bundle does not let librdkafka write.
+READER = "reader"
 _FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
 _SUPERSEDED, _LOCAL = "superseded", ".local"
 _CODEC = re.compile(r"[a-z0-9]*")
 _OPTION_LINE = re.compile(
-    r"^(out|location|days|compression|mechanism|delivery|key): *(.+?) *$", re.MULTILINE
+    r"^(out|location|days|compression|mechanism|delivery|key|role): *(.+?) *$", re.MULTILINE
 )
 _SKIPPING: ContextVar[tuple[Callable[[str], object], str] | None] = ContextVar("skip", default=None)
 
@@ -82,6 +84,7 @@ class RecordedBundleOptions:
     :param mechanism: the SCRAM mechanism, if any; empty in records of earlier releases.
     :param delivery: a `DeliveryState`; empty for a bundle that is handed over manually.
     :param key: `OWN_KEY` if the client keeps its private key; empty if the bundle has it.
+    :param role: `READER`, or empty for a bundle with which every client can write.
     """
 
     out: str = ""
@@ -91,6 +94,7 @@ class RecordedBundleOptions:
     mechanism: str = ""
     delivery: str = ""
     key: str = ""
+    role: str = ""
 
     @property
     def undelivered(self) -> bool:
@@ -390,6 +394,7 @@ def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:
             opts.get("mechanism", ""),
             opts.get("delivery", ""),
             opts.get("key", ""),
+            opts.get("role", ""),
         ),
     )
 

@@ -34,7 +34,7 @@ def _hash_record(identity: ClientIdentity) -> str:
         recorded.mechanism,
         recorded.delivery,
     ]
-    options += [recorded.key] if recorded.key else []
+    options += filter(None, (recorded.key, recorded.role))
     return hashlib.sha256(json.dumps([certificates, options]).encode()).hexdigest()
 
 

@@ -9,7 +9,7 @@ from ssl import TLSVersion
 
 import pytest
 
-from tests.support.clients.lab_clients import exchange
+from tests.support.clients.lab_clients import exchange, let_write
 from tests.support.clients.tls_connections import ALL
 from tests.support.cluster.lab_cluster import ACCESS, SITE, Cluster, lab_with
 from tests.support.cluster.topologies import lab_beside
@@ -111,7 +111,7 @@ def test_mutual_tls_serves_librdkafka_and_java(cluster):
 
 def test_scram_serves_librdkafka_and_java_with_the_right_password_only(cluster):
     bundle = issue(cluster, "billing", "--listener", "PARTNERS")
-    exchange(cluster, "salted", "hello", bundle)
+    exchange(cluster, "salted", "hello", let_write(bundle))
     output = list_topics_from_java(cluster, bundle)
     assert "\nsalted\n" in output and "exit code 0" in output, output
     password = (cluster.lab.folder / "password").read_text()

@@ -197,6 +197,10 @@ def test_keys_command_finds_plaintext_with_only_a_readers_acls(
     assert "Failed to acquire idempotence PID" not in output.err
     assert site.run(*keys, "*").exit_code == 1
     assert "may not see all topics of *: name each topic" in capfd.readouterr().err
+    with (site.folder / CLIENT).open("a") as file:
+        file.write("transactional.id=reader\n")  # as in a reader's bundle
+    assert site.run(*keys, "readable").exit_code == 1
+    assert capfd.readouterr().out.startswith("readable:\n  clear: 1 record, ")
 
 
 @takes_long

@@ -154,6 +154,14 @@ def test_send_an_encrypted_message(cluster):
     remove_prepared_acls(cluster, encrypted_message.TOPIC)
 
 
+def test_reader_asks_for_offsets_without_a_fatal_error(cluster):
+    settings = cluster.lab.clients / READER / "librdkafka.properties"
+    assert "\ntransactional.id=" in settings.read_text()
+    query = ("-Q", "-m", "60", "-t", f"{encrypted_message.TOPIC}:0:-1")
+    result = cluster.within("timeout", "600", "kcat", "-F", str(settings), *query)
+    assert " offset " in result.stdout and "fatal" not in result.stderr.lower(), result.stderr
+
+
 def test_writer_cannot_store_plaintext_in_the_encrypted_topic(cluster, tmp_path):
     value = tmp_path / "value"
     value.write_bytes(encrypted_message.PLAINTEXT)

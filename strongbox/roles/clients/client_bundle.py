@@ -57,6 +57,7 @@ from strongbox.roles.clients.standalone.client_properties import (
     parse_client_properties,
 )
 from strongbox.roles.clients.standalone.own_key import CERTIFICATE, COMBINE_PEM, is_bundle_for_csr
+from strongbox.roles.clients.standalone.reader_bundle import READER_NOTE, READER_SETTINGS
 
 KEYSTORE, TRUSTSTORE = "keystore.pem", "truststore.pem"
 KEYSTORE_12, TRUSTSTORE_12, PASSWORD = "keystore.p12", "truststore.p12", "password"
@@ -164,6 +165,7 @@ class BundleClient:
     :param outside: has a certificate from an external CA, so none is issued.
     :param compression: the producer's compression.type; empty for none.
     :param public_key: from its CSR, if it keeps its private key.
+    :param is_reader: brokers refuse it a producer ID, as it may write nothing.
     """
 
     name: str
@@ -173,6 +175,7 @@ class BundleClient:
     outside: bool = False
     compression: str = ""
     public_key: PublicKey | None = None
+    is_reader: bool = False
 
     @property
     def has_own_key(self) -> bool:
@@ -535,6 +538,7 @@ def _list_options_to_record(
         compression=client.compression,
         mechanism=client.login.mechanism if isinstance(client.login, ScramLogin) else "",
         key=issued_client_certs.OWN_KEY if client.public_key else "",
+        role=issued_client_certs.READER if client.is_reader else "",
     )
 
 
@@ -746,7 +750,7 @@ def _find_oldest_java_client(client: BundleClient, *, has_keystore: bool) -> str
 
 def _render_librdkafka_file(client: BundleClient, common: _CommonProperties) -> bytes:
     login, place = client.login, common.place
-    since = "1.1 on"
+    since = "1.4 on" if client.is_reader else "1.1 on"
     if isinstance(login, OAuthClientConfig):
         since = f"{login.min_librdkafka_version} on"
     elif isinstance(login, ScramLogin):  # Kafka 4 refuses the SCRAM nonce of older ones
@@ -762,10 +766,12 @@ def _render_librdkafka_file(client: BundleClient, common: _CommonProperties) -> 
         "ssl.endpoint.identification.algorithm": "https",
         **(login.librdkafka_sasl_properties(client.name, place) if login else {}),
         **LIBRDKAFKA_WRITE_SETTINGS,
+        **(READER_SETTINGS if client.is_reader else {}),
         COMPRESSION: client.compression,
     }
     title = f"# librdkafka from {since} (Python, Go, .NET, C): {common.title}"
-    return _render_properties([title, *common.notes], settings)
+    notes = [*common.notes, READER_NOTE] if client.is_reader else common.notes
+    return _render_properties([title, *notes], settings)
 
 
 def _render_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:

@@ -35,6 +35,7 @@ from strongbox.roles.clients.standalone.own_key import CERTIFICATE
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS, read_scram_password
 from strongbox.roles.tls.keystore_diff import summarize_certificate
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
+from strongbox.wiring.bundle_roles import is_declared_reader
 from strongbox.wiring.host_context import listener_addresses
 from strongbox.wiring.message_encryption_config import ApplicationEncryption
 from strongbox.wiring.shared_role_inputs import (
@@ -257,7 +258,7 @@ def _find_declared_delivery(
 def _describe_recipient(
     cluster: Cluster, requested: BundleClient, mechanism: str | None, kept: str
 ) -> BundleClient:
-    """Add how the client authenticates and compresses, according to the cluster's settings."""
+    """Add how the client authenticates and writes, according to the cluster's settings."""
     name, operator, listener = requested.name, requested.operator, requested.listener
     login = (
         _resolve_sasl_credentials(cluster, name, listener, mechanism, kept) if listener else None
@@ -269,7 +270,8 @@ def _describe_recipient(
         raise OperatorError(problem)
     principal = issued_client_certs.format_client_principal(name, operator)
     compression = choose_bundle_compression(cluster, principal)
-    return BundleClient(name, operator, listener, login, own_key, compression)
+    is_reader = bool(is_declared_reader(cluster, principal))
+    return BundleClient(name, operator, listener, login, own_key, compression, is_reader=is_reader)
 
 
 def _load_csr_key(recipient: BundleClient, csr: Path) -> PublicKey:

@@ -31,6 +31,7 @@ from strongbox.roles.clients.delivery import (
     remove_abandoned_staging_folders,
 )
 from strongbox.roles.tls.crypto_assets import find_record_problem
+from strongbox.wiring.bundle_roles import find_role_change
 from strongbox.workflows.clients.issue_bundle import write_bundle
 from strongbox.workflows.clients.revoked_bundles import list_revoked, load_revocations
 
@@ -52,6 +53,16 @@ def _find_refusal(item: ClientIdentity, issuer: ClientCertIssuer) -> str:
             f"`{item.command}`"
         )
     return ""
+
+
+def _find_reason(
+    cluster: Cluster,
+    item: ClientIdentity,
+    issuer: ClientCertIssuer,
+    fraction: float,
+    location: str | None,
+) -> str:
+    return find_renewal_reason(item, issuer, fraction, location) or find_role_change(cluster, item)
 
 
 def _separate_own_keys(
@@ -84,7 +95,7 @@ def _separate_own_keys(
             )
         elif name in cluster.any_host.tls.client_delivery:
             failures.append(f"{name}: keeps its own key: remove it from tls_client_delivery")
-        elif fraction is None or (reason := find_renewal_reason(item, issuer, fraction, None)):
+        elif fraction is None or (reason := _find_reason(cluster, item, issuer, fraction, None)):
             due = "" if fraction is None else f"{reason}, but it "
             print_line(
                 f"{name}: {due}keeps its own key: ask for a CSR, and run "
@@ -140,7 +151,7 @@ def renew_due(
         elif declared and (problem := find_delivery_problem(declared)):
             # Also if it is not due: earlier releases recorded such a delivery as done.
             failures.append(f"{name}: {problem}; then run `{item.command}`")
-        elif reason := find_renewal_reason(item, issuer, settings.renew_fraction, location):
+        elif reason := _find_reason(cluster, item, issuer, settings.renew_fraction, location):
             if declared:
                 print_line(f"{name}: {reason}")
                 selected.append(item)

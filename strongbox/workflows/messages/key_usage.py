@@ -32,7 +32,8 @@ _MAX_TOPIC_NAME = 249
 
 def create_admin_client(settings: Mapping[str, str]) -> AdminClient:
     """An admin client is a producer too. With idempotence, it would fail for a mere reader."""
-    return AdminClient({"log_level": 0, **settings, "enable.idempotence": False})
+    kept = {name: value for name, value in settings.items() if name != "transactional.id"}
+    return AdminClient({"log_level": 0, **kept, "enable.idempotence": False})
 
 
 def report_key_usage(

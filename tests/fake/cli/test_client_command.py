@@ -9,6 +9,7 @@ from strongbox.pki.trust_anchor import list_required_entries
 from tests.fake.conftest import ended
 from tests.support.pki.ca_directory import directory_of
 from tests.support.pki.tls import canary
+from tests.support.recorded import access
 from tests.support.recorded.recorded_certificates import NOW, Recorded
 
 CLIENTS = ("-m", "strongbox", "clients")
@@ -115,3 +116,14 @@ def test_bundle_renewal_keeps_the_scram_mechanism(declared, pyinfra, tmp_path, k
         record.write_text(re.sub("mechanism: .*\n", "", record.read_text()))
     assert "=SCRAM-SHA-256\n" in client(verb="renew")
     assert "=SCRAM-SHA-512\n" in client("--mechanism", "sha512", verb="renew")
+
+
+def test_access_names_the_bundle_of_a_reader_that_becomes_a_writer(declared, pyinfra, tmp_path):
+    inventory, step = declared.inventory, "renew the bundle of billing/PARTNERS, as it may write"
+    inventory.everywhere(access_acls={"billing": {"consumes": ["orders"]}})
+    options = ("billing", "--out", str(tmp_path / "out"), "--listener", "PARTNERS")
+    ended(pyinfra(inventory, *options, before=(*CLIENTS, "issue", "-i")), 0)
+    access.answer(inventory, changes=["+ billing: Read topic orders"])
+    assert "renew the bundle" not in ended(pyinfra(inventory, "deploys/access.py", "-y"), 0)
+    inventory.everywhere(access_acls={"billing": {"produces": ["orders"]}})
+    ended(pyinfra(inventory, "deploys/access.py", "-y"), 0, step, "--listener PARTNERS billing")

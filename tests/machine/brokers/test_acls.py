@@ -221,7 +221,8 @@ def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
     with closing(Consumer(seller | {"group.id": "seller"})) as consumer:
         consumer.commit(offsets=[start], asynchronous=False)
 
-    admin = AdminClient(viewer)
+    bundle = broker.bundle(tmp_path / "reader", "viewer", "CLIENT", is_reader=True)
+    admin = AdminClient(read_properties(bundle / "librdkafka.properties"))
     assert len(admin.describe_cluster().result(HANGS_S).nodes) == 2
     assert len(admin.list_topics(timeout=HANGS_S).topics["viewed"].partitions[0].replicas) == 2
     configs = result(admin.describe_configs([ConfigResource("topic", "viewed")]))
@@ -250,6 +251,7 @@ def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
     rights["viewer"]["may"].append("DescribeConfigs cluster")
     access(broker, "change", declared_access(acls=rights))
     assert "log.retention.ms" in result(admin.describe_configs(of_broker))
+    admin.poll(0)  # would raise a fatal error
     assert not access(broker, "change", declared_access(delete_topics="viewed"))["changes"]
 
 

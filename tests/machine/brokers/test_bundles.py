@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import re
 import struct
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from lab.load import prepare, read_properties
+from strongbox.roles.access.plan import DesiredAccess
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.local.access import run_check
 from tests.support.local.brokers.cluster import Running
-from tests.support.local.brokers.probes import gets_in, run
+from tests.support.local.brokers.probes import access, declared_access, gets_in, run
 from tests.support.pki.tls import canary
+from tests.support.roles.access.producer_ids import READERS, WRITERS
 
 TOPIC = "shared"
 
@@ -204,3 +208,75 @@ def test_connection_check_reports_missing_acls_and_creates_no_topic(
     )
     settings = read_properties(bundles["INTERNAL"] / "librdkafka.properties")
     assert "others" not in AdminClient(settings).list_topics(timeout=HANGS_S).topics
+
+
+def gets_producer_id(bundle: Path) -> bool:
+    """Return whether the broker answers an idempotent producer's first request with an ID."""
+    states: list[str] = []
+    more = {"statistics.interval.ms": 100, "stats_cb": states.append, "log_level": 0}
+    producer = Producer(read_properties(bundle / "librdkafka.properties") | more)
+
+    def has_id() -> bool:
+        producer.poll(0.1)
+        return any(re.search(r'"idemp_state": *"Assigned"', state) for state in states)
+
+    try:
+        until(has_id, "a producer ID")
+    except KafkaException as error:
+        assert "Cluster authorization failed" in str(error)
+        return False
+    return True
+
+
+@takes_long
+def test_broker_gives_a_producer_id_to_exactly_those_who_get_a_writers_bundle(
+    broker: Running, tmp_path: Path
+) -> None:
+    acls = {f"ids{at}": declared for at, declared in enumerate((*READERS, *WRITERS))}
+    declared = declared_access(acls=acls)
+    assert not access(broker, "change", declared)["changes"]
+    found = {name: gets_producer_id(broker.bundle(tmp_path, name, "CLIENT")) for name in acls}
+    assert not access(broker, "change", DesiredAccess(lifted=declared.acls))["changes"]
+    assert found == {name: entry in WRITERS for name, entry in acls.items()}
+
+
+def run_kcat(properties: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        ["kcat", "-F", properties, *words],
+        input="from kcat", capture_output=True, text=True, timeout=HANGS_S, check=False,
+    )  # fmt: skip
+
+
+def test_readers_bundle_serves_admin_clients_and_never_writes_without_idempotence(
+    broker: Running, tmp_path: Path
+) -> None:
+    topics = {"watched": {"partitions": 1, "replicas": 2, "min.insync.replicas": 1}}
+    reads = declared_access(topics=topics, acls={"watcher": {"consumes": "watched"}})
+    access(broker, "change", reads)
+    file = broker.bundle(tmp_path, "watcher", "CLIENT", is_reader=True) / "librdkafka.properties"
+    until(lambda: check(file, "--topic", "watched")[0] == 0, "the topic's leader")
+    settings, start = read_properties(file), TopicPartition("watched", 0, 0)
+    admin = AdminClient(settings)
+    assert admin.list_offsets({start: OffsetSpec.latest()})[start].result(HANGS_S).offset == 0
+    for words in (("-Q", "-t", "watched:0:-1"), ("-L",), ("-C", "-e", "-t", "watched")):
+        kcat = run_kcat(file, *words)
+        assert kcat.returncode == 0 and "fatal" not in kcat.stderr.lower(), kcat.stderr
+    # In this time, a client with a writer's bundle gets its fatal error.
+    assert not gets_producer_id(broker.bundle(tmp_path / "former", "watcher", "CLIENT"))
+    admin.poll(0)
+
+    writes = declared_access(acls={"watcher": {"consumes": "watched", "produces": "watched"}})
+    access(broker, "change", writes)
+    with pytest.raises(KafkaException, match="Erroneous state"):
+        Producer(settings).produce("watched", b"refused")
+    assert run_kcat(file, "-P", "-t", "watched").returncode == 1
+    for checked, code, label in ((file, 1, "FAIL"), (file.with_stem("client"), 0, "note")):
+        result, output = check(checked, "--topic", "watched")
+        assert result == code and f"{label}  {file}: it is from a reader's bundle" in output
+
+    file.write_text(re.sub(r"(?m)^transactional\.id=.*\n", "", file.read_text()))
+    assert check(file, "--topic", "watched")[0] == 0 and gets_producer_id(file.parent)
+    assert run_kcat(file, "-P", "-t", "watched").returncode == 0
+    assert run_kcat(file, "-C", "-e", "-t", "watched").stdout == "from kcat\n"
+    removed = DesiredAccess(lifted=writes.acls, delete=frozenset(topics))
+    assert not access(broker, "change", removed)["changes"]

@@ -17,6 +17,7 @@ from strongbox.protocol import kafka_api
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.clients.standalone.oauth import authenticate_with_token
+from tests.support.clients.lab_clients import let_write
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.leaks.secret_search import _LEFT, assert_none, sshd_pids, traced
@@ -77,7 +78,7 @@ def bundle(
     made = cluster.python("-m", "strongbox", *words, "--listener", listener, *options)
     assert made.returncode == 0, made.stderr
     assert "canary" not in made.stdout + made.stderr
-    return declared.folder / out / name
+    return let_write(declared.folder / out / name)  # the lab declares billing as a reader
 
 
 def run(cluster: Cluster, inventory: Path, *options: str, deploy: str = SITE) -> str:

@@ -68,6 +68,14 @@ def bundles(
     return [folder / name for name in names]
 
 
+def let_write(bundle: Path) -> Path:
+    """Edit a reader's bundle as the manual says, for tests that grant it Write by hand."""
+    file = bundle / "librdkafka.properties"
+    lines = file.read_text().splitlines(keepends=True)
+    file.write_text("".join(line for line in lines if not line.startswith("transactional.id=")))
+    return bundle
+
+
 def forget(cluster: Cluster, *names: str) -> None:
     """Remove the clients' records, if any. A later test's CA rotation would wait for them."""
     for name in names:

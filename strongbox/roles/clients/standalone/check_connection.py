@@ -65,6 +65,7 @@ from strongbox.roles.clients.standalone.oauth import (
     parse_token_requirements,
 )
 from strongbox.roles.clients.standalone.own_key import CERTIFICATE, suggest_combining
+from strongbox.roles.clients.standalone.reader_bundle import is_reader_config
 from strongbox.roles.clients.standalone.spring_overrides import find_overridden_settings
 from strongbox.roles.clients.standalone.token_claims import (
     check_broker_accepts_token,
@@ -884,6 +885,26 @@ def _check_acls(
     return None not in results
 
 
+def _check_bundle_lets_writer_write(
+    send: Callable[[bytes], bytes], path: Path, settings: dict[str, str], topic: str
+) -> bool:
+    """Report a reader's librdkafka properties, at *path* or beside it, if the client may write."""
+    is_in_use = is_reader_config(settings)
+    file = path if is_in_use else path.with_name("librdkafka.properties")
+    # Other checks report errors of the brokers and the topic, and the file beside may be unused.
+    with suppress(OSError, ValueError, ClientSetupError, ProtocolError):
+        if is_reader_config(parse_client_properties(file.read_bytes())):
+            operations = parse_metadata(send(metadata_request([topic]))).operations
+            if operations.get(topic, 0) & _WRITE:
+                print(
+                    f"{'FAIL' if is_in_use else 'note'}  {file}: it is from a reader's bundle, so "
+                    f"librdkafka cannot write to {topic}\n"
+                    f"      remove its line transactional.id, or {_RENEW}"
+                )
+                return not is_in_use
+    return True
+
+
 def main() -> int:
     args = _parse_arguments()
     # Names from files may have characters that the terminal cannot encode.
@@ -908,6 +929,8 @@ def main() -> int:
         send = partial(send_authenticated_request, settings, context, reached[0])
         principal = find_client_principal(path, settings)
         passed.append(_check_acls(send, principal, args.topic, args.group))
+        if args.topic:
+            passed.append(_check_bundle_lets_writer_write(send, path, settings, args.topic))
     return 0 if is_all_effective and all(passed) else 1
 
 

@@ -97,7 +97,9 @@ class Running:
         diff = call_locally(host_call(scram_users.compare_credentials, target, wanted))
         return {"due": [*map(list, diff.to_set)], "gone": [*map(list, diff.to_remove)]}
 
-    def bundle(self, parent: Path, name: str, listener: str, *login: str) -> Path:
+    def bundle(
+        self, parent: Path, name: str, listener: str, *login: str, is_reader: bool = False
+    ) -> Path:
         """Write a client bundle as `strongbox clients` does, and return its folder.
 
         :param login: the SCRAM mechanism and password, if the listener needs them.
@@ -108,7 +110,7 @@ class Running:
         client = client_bundle.BundleClient(
             name, operator=listener == "INTERNAL", listener=listener if login else "",
             login=client_bundle.ScramLogin(mechanism, Secret(password), listener == "STRICT")
-            if login else None, compression=client_bundle.LZ4,
+            if login else None, compression=client_bundle.LZ4, is_reader=is_reader,
         )  # fmt: skip
         now = datetime.datetime.now(datetime.UTC)
         issuer = client_bundle.ClientCertIssuer(
