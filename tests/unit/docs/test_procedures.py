@@ -64,7 +64,7 @@ def test_search_leads_first_to_the_section_on_large_messages():
 
 RELEASES = (
     "a2fed40", "c739e52", "d65b259", "8726355", "92111d4e", "f72c95e8", "58cc0465", "638c391c",
-    "16005834", "32796587",
+    "16005834", "32796587", "456bb21d",
 )  # fmt: skip
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from threading import Event, Thread
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.support.clients.consumer_machine.topic import PARTITIONS, TOPIC
-from tests.support.execution.speed import HANGS_S
+from tests.support.clients.consumer_machine.topic import PARTITIONS, TOPIC, list_partitions
+from tests.support.execution.speed import HANGS_S, until
 
 #: Rebalances then take a fraction of a second.
 BROKER_SETTINGS = """
@@ -34,6 +34,9 @@ class RealCluster:
                 producer.produce(TOPIC, value, partition=partition)
             assert producer.flush(HANGS_S) == 0
             (producer.abort_transaction if is_aborted else producer.commit_transaction)(HANGS_S)
+        # The admin client can crash if it asks for offsets before their topic exists.
+        with Consumer(self.config | {"group.id": "first"}) as consumer:
+            until(lambda: _has_answered(consumer), "the group coordinator")
 
     def read_committed(self, group):
         request = [ConsumerGroupTopicPartitions(group)]
@@ -55,3 +58,10 @@ class RealCluster:
 
         Thread(target=take_partitions).start()
         return leaving.set  # not joined: it may wait for a rebalance, and so for the application
+
+
+def _has_answered(consumer):
+    try:
+        return bool(consumer.committed(list_partitions(), HANGS_S))
+    except KafkaException:
+        return False
