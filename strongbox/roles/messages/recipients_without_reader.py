@@ -2,7 +2,7 @@
 
 A recipient that is named after an application belongs to it. Other names, such as "safe", are no
 reader's. A plain list does not say whose a recipient is, so there each reader that leaves must take
-one with it.
+one with it, and a recipient more than there are readers is unexplained.
 """
 
 from __future__ import annotations
@@ -59,12 +59,9 @@ def find_application(holder: str, applications: Collection[str]) -> str:
 def find_leftovers(known: KnownReaders) -> dict[str, list[Leftover]]:
     """Return the former readers that are still recipients, by name in ``messages_topics``."""
     declared = list_declared_audiences(known.settings)
-    readers_by_key: dict[str, set[str]] = {}
+    readers_by_key = _map_readers_by_key(known)
     applications = {*known.revoked, *known.others}
-    for name, topic in known.settings.topics.items():
-        applications.update(topic.readers)
-        for key in topic.keys:
-            readers_by_key.setdefault(key, set()).update(known.list_active(name))
+    applications.update(name for it in known.settings.topics.values() for name in it.readers)
     applications.update(
         name for audiences in known.history.values() for it in audiences for name in it.readers
     )
@@ -79,6 +76,15 @@ def find_leftovers(known: KnownReaders) -> dict[str, list[Leftover]]:
         if found:
             leftovers[name] = found
     return leftovers
+
+
+def _map_readers_by_key(known: KnownReaders) -> dict[str, set[str]]:
+    """Return the readers that are not revoked, of all topics with each key."""
+    readers: dict[str, set[str]] = {}
+    for name, topic in known.settings.topics.items():
+        for key in topic.keys:
+            readers.setdefault(key, set()).update(known.list_active(name))
+    return readers
 
 
 def _find_named(
@@ -141,13 +147,41 @@ def evaluate_recipients(known: KnownReaders) -> CheckResult:
     findings = [
         _describe_leftover(known, key, leftover, names) for (key, leftover), names in topics.items()
     ]
-    return CheckResult(findings, _describe_evidence(known))
+    unknown = _describe_unexplained(known, reported={key for key, _ in topics})
+    return CheckResult(findings, _describe_evidence(known), unknown)
+
+
+def _describe_unexplained(known: KnownReaders, reported: Collection[str]) -> list[str]:
+    """Return a line for each plain list with more recipients than its key has readers.
+
+    The history does not show a reader that left before it began, and takes the old recipient of a
+    rotation for that of a former reader.
+
+    :param reported: the keys that have a finding already.
+    """
+    readers_by_key = _map_readers_by_key(known)
+    lines = {}
+    for name, audience in list_declared_audiences(known.settings).items():
+        key = known.settings.topics[name].keys[0]
+        recipients, readers = len(audience.recipients), len(readers_by_key[key])
+        # A key needs one recipient even without a reader.
+        if key not in reported and not audience.holders and recipients > max(readers, 1):
+            lines[key] = (
+                f"{_name_setting(key)} has {recipients} unnamed recipients for "
+                f"{count_with_noun(readers, 'reader')}, so one may be a former reader's: remove "
+                "it, or name each after its holder, as `strongbox help messages` shows"
+            )
+    return [*lines.values()]
+
+
+def _name_setting(key: str) -> str:
+    return f"messages_age_recipients[{key.removeprefix('age:')!r}]"
 
 
 def _describe_leftover(
     known: KnownReaders, key: str, leftover: Leftover, topics: Sequence[str]
 ) -> str:
-    key_id, readers = key.removeprefix("age:"), leftover.readers
+    setting, readers = _name_setting(key), leftover.readers
     states = (f"{it} {'is revoked' if it in known.revoked else 'is no reader'}" for it in readers)
     problem = f"{' and '.join(states)}, but new records of {abbreviate(topics)} are still encrypted"
     sharing = (name for name, topic in known.settings.topics.items() if key in topic.keys)
@@ -156,7 +190,6 @@ def _describe_leftover(
             f'{problem} with {key}, which it has for other topics: see "Move a topic to another '
             'key" in `strongbox help messages`'
         )
-    setting = f"messages_age_recipients[{key_id!r}]"
     if leftover.recipient:
         return (
             f"{problem} for its recipient {leftover.recipient}: remove that from {setting}, or "
@@ -167,7 +200,8 @@ def _describe_leftover(
     return (
         f"{problem} for {whose}, to judge by the count: remove that from {setting}, or replace it "
         "if a reader shares it, and update the writers. If it is gone, name the other recipients "
-        "after their holders, as `strongbox help messages` shows"
+        "after their holders, as `strongbox help messages` shows. If it never had an identity, "
+        f"remove its name from {known.history_file}"
     )
 
 

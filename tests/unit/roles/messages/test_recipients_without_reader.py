@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 
+from strongbox.roles.messages.recipient_history import locate_history
 from strongbox.roles.messages.recipients_without_reader import evaluate_recipients, find_leftovers
 from tests.support.roles.messages.readers import Readers, recipient
 
@@ -39,6 +40,8 @@ HONEST = {
     "shared identity replaced": [("billing audit risk", "s safe"), ("billing", "b safe")],
     "escrow": [("billing audit", "b a safe"), ("billing", "b safe")],
     "escrow alone": [("", "safe")],
+    "rotated": [("billing audit", "b a"), ("billing audit", "b2 a")],
+    "two topics with one key": [("billing", "b a", "orders", {"cards": "audit"})],
     "reader is back": [("billing audit", "b a"), ("billing", "b a"), ("billing audit", "b a")],
     "named, offboarded": [("billing audit", BOTH), ("billing", ONE)],
     "named, two keys": [("billing", ONE), ("billing", ONE | {"billing (new)": "b2"})],
@@ -47,6 +50,13 @@ HONEST = {
     "named after people": [("billing audit", {"Ben": "b", "Al": "a"}), ("billing", {"Ben": "b"})],
     "names explain the rest": [("billing audit", "b safe"), ("billing", ONE | {"safe": "safe"})],
     "reader of another topic": [("billing", BOTH, "orders", {"cards": "audit"})],
+}
+NEED_NAMES = {"two keys for a time", "shared identity replaced", "escrow"}
+UNEXPLAINED = {
+    "left before the history began": [("billing", "b a")],
+    "hidden by a rotation": [("billing audit", "b a"), ("billing", "b a"), ("billing", "b2 a")],
+    "never a reader's": [("billing", "b"), ("billing", "b a")],
+    "its topic is gone": [("billing", "b a", "orders", {"cards": "audit"}), ("billing", "b a")],
 }
 LEFT_BEHIND = {
     "plain": [("billing audit", "b a"), ("billing", "b a")],
@@ -92,13 +102,33 @@ def test_folder_without_a_former_readers_recipient_passes(folder, case):
     assert find(folder, *HONEST[case]) == []
     result = evaluate_recipients(folder.known)
     assert not result.findings and result.evidence
+    assert bool(result.unknown) == (case in NEED_NAMES)
 
 
 @pytest.mark.parametrize("case", LEFT_BEHIND)
 def test_recipient_of_a_former_reader_is_a_finding(folder, case):
     assert find(folder, *LEFT_BEHIND[case]) == ["audit"]
-    (line,) = evaluate_recipients(folder.known).findings
+    result = evaluate_recipients(folder.known)
+    (line,) = result.findings
     assert line.startswith("audit is no reader, but new records of orders are still encrypted")
+    assert not result.unknown
+
+
+@pytest.mark.parametrize("case", UNEXPLAINED)
+def test_plain_list_with_more_recipients_than_readers_does_not_pass(folder, case):
+    assert find(folder, *UNEXPLAINED[case]) == []
+    (line,) = evaluate_recipients(folder.known).unknown
+    assert line.startswith(
+        "messages_age_recipients['orders'] has 2 unnamed recipients for 1 reader"
+    )
+
+
+def test_reader_that_never_had_a_recipient_is_cleared_as_the_finding_says(folder):
+    assert find(folder, ("billing audit", ONE), ("billing", ONE)) == ["audit"]
+    assert "remove its name from age.list" in evaluate_recipients(folder.known).findings[0]
+    file = locate_history(folder.anchor)
+    file.write_text(file.read_text().replace('"audit",', ""))
+    assert not evaluate_recipients(folder.known).findings
 
 
 def test_two_readers_that_leave_with_one_recipient_are_both_reported(folder):
