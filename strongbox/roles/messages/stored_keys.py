@@ -77,7 +77,7 @@ def survey_stored_keys(known: KnownReaders, baseline: Sequence[str], survey: Sur
     except PyinfraError as error:
         return StoredKeys(before, str(error))
     if not all(_is_plausible(it, pattern) for it in partitions):
-        return StoredKeys(before, "the broker has reported impossible topics or keys: examine it")
+        return StoredKeys(before, "the broker has reported impossible offsets or names: examine it")
     return StoredKeys(partitions)
 
 
@@ -85,6 +85,7 @@ def _is_plausible(partition: PartitionKeys, pattern: str) -> bool:
     offsets = partition.offsets
     return bool(
         re.fullmatch(pattern, offsets.topic)
+        and 0 <= offsets.start <= offsets.end
         and re.fullmatch(r"[\w.-]+ [!-~]+", f"{offsets.topic} {offsets.topic_id}")
         and all(re.fullmatch(KEY_PATTERN, it.key) for it in partition.spans)
     )

@@ -34,6 +34,8 @@ KEY_PATTERN = r"age:[A-Za-z0-9._-]{1,64},[0-9a-f]{16}|(aws-kms|vault):[!-+\--~]{
 MAX_KEYS = 100  # in one partition; a writer can make them up
 _HEADER_START = b"\xf8SB\x01"
 _TEXTS_AT, _TEXTS, _MAX_CACHED_HEADERS = 23, 6, 4096
+_TEXTS_END = 1024  # no valid header has a text beyond this
+_MAX_VALUE_BYTES = 32 << 20  # of one fetch, whose batches can expand to gigabytes
 
 
 class KeySpan(NamedTuple):
@@ -83,11 +85,22 @@ def survey_keys(
                 raise ProtocolError("it has no leader")
             # After an error, a late response would be taken for the next one.
             ask = transports.pop(leader, None) or stack.enter_context(connect_to(leader))
-            batches = [*fetch_batches(ask, wanted.topic, wanted.partition, wanted.start)]
+            fetched = fetch_batches(ask, wanted.topic, wanted.partition, wanted.start)
+            batches = [*_limit_batches(fetched)]
             transports[leader] = ask
             return batches
 
         return read_keys(partitions, before, fetch, lambda: time.monotonic() < deadline)
+
+
+def _limit_batches(batches: Iterable[Batch]) -> Iterator[Batch]:
+    """Yield the first batches, until their values reach `_MAX_VALUE_BYTES`."""
+    size = 0
+    for batch in batches:
+        yield batch
+        size += sum(len(value) for _, value in batch.values)
+        if size >= _MAX_VALUE_BYTES:
+            return
 
 
 def read_keys(
@@ -185,7 +198,8 @@ def list_keys(value: bytes, headers: dict[bytes, str]) -> Iterator[str]:
     """
     at = value.find(_HEADER_START)
     while at >= 0:
-        header = value[at : at + int.from_bytes(value[at + 4 : at + 6], "big")]
+        length = int.from_bytes(value[at + 4 : at + 6], "big")
+        header = value[at : at + min(length, _TEXTS_END)]
         key = headers.get(header)
         if key is None:
             key = _parse_key(header)
@@ -193,7 +207,7 @@ def list_keys(value: bytes, headers: dict[bytes, str]) -> Iterator[str]:
                 headers[header] = key
         if key:
             yield key
-        at = value.find(_HEADER_START, at + (len(header) if key else 1))
+        at = value.find(_HEADER_START, at + (length if key else 1))
 
 
 def _parse_key(header: bytes) -> str:

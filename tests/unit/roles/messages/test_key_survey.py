@@ -1,13 +1,16 @@
 """The survey of the keys in stored records, on simulated partitions."""
 
 import random
+from contextlib import nullcontext
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 from strongbox_messages.session_header import SessionHeader
 
 from strongbox.protocol.codec import ProtocolError
 from strongbox.protocol.record_batches import Batch
+from strongbox.roles.messages.host import key_survey
 from strongbox.roles.messages.host.key_survey import (
     MAX_KEYS,
     KeySpan,
@@ -148,3 +151,45 @@ def test_reply_with_other_topics_or_keys_is_not_believed(topic, name, key):
     reply = [PartitionKeys(OffsetRange(name, "id0", 0, 1, 1), [KeySpan(key, 0, 0, True)])]
     stored = survey_stored_keys(topic.known, topic.baseline, lambda *_: reply)
     assert "impossible" in stored.problem and stored.format_baseline() == topic.baseline
+
+
+@pytest.mark.parametrize("offsets", [(0, 9, 1), (0, -1, 1)])
+def test_reply_with_impossible_offsets_is_not_believed(topic, offsets):
+    reply = [PartitionKeys(OffsetRange("orders", "id0", *offsets), [])]
+    assert "impossible" in survey_stored_keys(topic.known, [], lambda *_: reply).problem
+
+
+def test_made_up_headers_take_little_memory_and_hide_no_key():
+    made_up = b"".join(b"\xf8SB\x01\xff\xff" + number.to_bytes(4) for number in range(10_000))
+    longest = SessionHeader(
+        bytes(16), "d" * 64, "t" * 249, "w" * 64, "vault", "k" * 255, "1" * 128, bytes(16384)
+    )
+    headers = {}
+    value = made_up + longest.pack() + bytes(32 + 64 + 12 + 16)
+    assert [*list_keys(value, headers)] == ["vault:" + "k" * 255]
+    assert sum(map(len, headers)) < 8 << 20
+
+
+def test_batches_of_a_fetch_are_decompressed_only_up_to_a_limit(monkeypatch):
+    """A fetch of 4 MiB can expand to many gigabytes."""
+    decoded, value = [], bytes(24 << 20)
+
+    def fetch_batches(_ask, _topic, _partition, offset):
+        decoded.append(0)
+        for at in range(offset, 12):
+            decoded[-1] += len(value)
+            yield Batch(at + 1, [(at, message("age", "orders", f"{at:016x}")), (at, value)])
+
+    leader = SimpleNamespace(topic="orders", number=0, leader=1)
+    replies = {
+        "fetch_topic_ids": {},
+        "list_offset_ranges": [OffsetRange("orders", "id", 0, 0, 12)],
+        "query_any_server": SimpleNamespace(brokers={1: "kafka1:9092"}, partitions=[leader]),
+        "make_server_connect_function": nullcontext,
+    }
+    for name, reply in replies.items():
+        monkeypatch.setattr(key_survey, name, lambda *_, reply=reply: reply)
+    monkeypatch.setattr(key_survey, "fetch_batches", fetch_batches)
+    (found,) = key_survey.survey_keys(None, "orders", [], 3600)
+    assert [it.key for it in found.spans] == [*map(age_key, range(12))]
+    assert max(decoded) < 64 << 20
