@@ -10,11 +10,12 @@ from strongbox.compliance import cryptoperiods
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.limited_read import read_file
+from strongbox.operator_io.printing import print_advice
 from strongbox.operator_io.secret_source import run_secret_command
 from strongbox.operator_io.text import decode_text
 from strongbox.pki import issued_client_certs, trust_anchor
 from strongbox.pki.producer_public_keys import SigningKeyError, signing_key_id
-from strongbox.pki.trust_anchor import TrustAnchor
+from strongbox.pki.trust_anchor import TrustAnchor, TrustError
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
@@ -246,16 +247,26 @@ def _locate_anchor(cluster: Cluster) -> Path:
 def record_recipients(cluster: Cluster) -> Path | None:
     """Add the declared age recipients to their history. Call before a writer can get them.
 
+    An unusable file stops no renewal or revocation: a report lists the recipients that it lacks as
+    unrecorded.
+
     :return: the history's file if it has changed.
     """
-    anchor = _locate_anchor(cluster)
-    has_changed = recipient_history.record_audiences(anchor, cluster.message_encryption_settings)
+    anchor, settings = _locate_anchor(cluster), cluster.message_encryption_settings
+    try:
+        has_changed = recipient_history.record_audiences(anchor, settings)
+    except TrustError as error:
+        print_advice(f"warning: the age recipients were not recorded: {error}", err=True)
+        return None
     return recipient_history.locate_history(anchor) if has_changed else None
 
 
 def has_unrecorded_recipients(cluster: Cluster) -> bool:
     settings = cluster.message_encryption_settings
-    return bool(recipient_history.list_new_lines(_locate_anchor(cluster), settings))
+    try:
+        return bool(recipient_history.list_new_lines(_locate_anchor(cluster), settings))
+    except TrustError:
+        return True  # `record_recipients` then warns of it
 
 
 def load_known_readers(cluster: Cluster) -> KnownReaders:

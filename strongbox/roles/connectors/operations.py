@@ -162,12 +162,8 @@ def record_age_recipients(record: Callable[[], object]) -> Commands:
 
 
 def _save_recipients(state: Any, host: Any, record: Callable[[], object]) -> bool:
-    try:
-        record()
-    except OperatorError as error:
-        host.log(str(error), logger.error)
-        return False
-    add_next_step("commit the trust anchor, which has the new age recipients")
+    if record():
+        add_next_step("commit the trust anchor, which has the new age recipients")
     return True
 
 

@@ -13,15 +13,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pydantic import TypeAdapter
+from pydantic import TypeAdapter, with_config
 
 from strongbox.custody.age import Recipients, list_holder_names
 from strongbox.pki import trust_anchor
-from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.settings import TOPIC_NAME, MessagesSettings
 
 _LIST = ("recipients", "age")
 
 
+@with_config(extra="forbid")
 @dataclass(frozen=True)
 class Audience:
     """For whom a topic's records were encrypted at one time.
@@ -77,9 +78,12 @@ def locate_history(anchor: Path) -> Path:
 
 def load_history(anchor: Path) -> History:
     """:raises TrustError: if a line is damaged, as it may be a former recipient's."""
-    numbered, is_damaged = _parse_lines(trust_anchor.read_list(anchor, *_LIST))
-    if is_damaged:
-        raise trust_anchor.TrustError(f"{locate_history(anchor)} is damaged: restore it from Git")
+    numbered, damaged = _parse_lines(trust_anchor.read_list(anchor, *_LIST))
+    if damaged:
+        raise trust_anchor.TrustError(
+            f"{locate_history(anchor)} is damaged: correct the line that begins "
+            f"{damaged[0][:40]!r}, or restore the file from Git"
+        )
     return {topic: [audience for _, audience in items] for topic, items in numbered.items()}
 
 
@@ -107,18 +111,26 @@ def record_audiences(anchor: Path, settings: MessagesSettings) -> bool:
     return bool(new)
 
 
-def _parse_lines(lines: Iterable[str]) -> tuple[dict[str, list[tuple[int, Audience]]], bool]:
-    """Return each topic's numbered audiences in order, and whether a line is damaged."""
+def _parse_lines(lines: Iterable[str]) -> tuple[dict[str, list[tuple[int, Audience]]], list[str]]:
+    """Return each topic's numbered audiences in order, and the damaged lines."""
     numbered: dict[str, list[tuple[int, Audience]]] = {}
-    is_damaged = False
+    damaged = []
     for line in sorted(lines):
         try:
-            topic, number, text = line.split(" ", 2)
-            entry = (int(number), _AUDIENCE.validate_json(text))
+            topic, number, audience = _parse_line(line)
         except ValueError:
-            is_damaged = True
+            damaged.append(line)
             continue
-        numbered.setdefault(topic, []).append(entry)
+        numbered.setdefault(topic, []).append((number, audience))
     for entries in numbered.values():
         entries.sort(key=lambda entry: entry[0])
-    return numbered, is_damaged
+    return numbered, damaged
+
+
+def _parse_line(line: str) -> tuple[str, int, Audience]:
+    """:raises ValueError: if it is damaged."""
+    topic, number, text = line.split(" ", 2)
+    audience = _AUDIENCE.validate_json(text)
+    if not all(map(TOPIC_NAME.fullmatch, (topic, *audience.mirrors))):
+        raise ValueError("not a topic's name")
+    return topic, int(number), audience

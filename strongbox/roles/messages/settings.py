@@ -26,7 +26,7 @@ from strongbox.engine.settings import (
 )
 
 _NAME = r"[A-Za-z0-9._-]"
-_TOPIC = re.compile(rf"{_NAME}{{1,249}}\*?")
+TOPIC_NAME = re.compile(rf"{_NAME}{{1,249}}\*?")
 _KEYS = {
     "age": (re.compile(rf"{_NAME}{{1,64}}"), "age:NAME, with a NAME of 1 to 64 of A-Za-z0-9._-"),
     "aws-kms": (ARN, "aws-kms:ARN, with the ARN of the key, not of an alias"),
@@ -83,7 +83,7 @@ def _validate_url(value: str) -> str:
 
 def _validate_mirror_topic(value: str) -> str:
     refuse_long_topic_name(value)
-    if not _TOPIC.fullmatch(value) or value.endswith("*"):
+    if not TOPIC_NAME.fullmatch(value) or value.endswith("*"):
         raise ValueError(
             f"{value!r} is not a full topic name, such as source.orders: write the mirrored "
             "topic's name without '*'"
@@ -239,7 +239,7 @@ class MessagesSettings(RoleSettings):
             )
         full = set(self.topics)
         for name, topic in self.topics.items():
-            if not _TOPIC.fullmatch(name):
+            if not TOPIC_NAME.fullmatch(name):
                 raise ValueError(
                     f"messages_topics: {name[:80]!r} is not a valid topic name: use up to 249 "
                     "letters, digits, '.', '_' and '-', with an optional '*' at the end"

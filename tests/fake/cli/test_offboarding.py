@@ -43,6 +43,10 @@ def test_revocation_records_the_recipients_that_an_earlier_release_has_issued(
     assert load_history(tmp_path / "ca-trust/fake") == {
         "orders": [Audience(("billing",), {AGE: ()})]
     }
+    history = tmp_path / "ca-trust/fake/recipients/age.list"
+    history.unlink()
+    history.mkdir()
+    ended(pyinfra(inventory, "billing", before=REVOKE), 0, "were not recorded", HELD[0])
 
 
 def test_removal_of_a_reader_ends_with_what_is_still_held(inventory, pyinfra):
