@@ -19,6 +19,7 @@ import org.apache.kafka.common.utils.Utils;
  *
  * <p>A line has the topic, the codec, a position whose byte is changed (or -1), the mask for that,
  * and the values: "null", or "=" and base64. The reply is the refusal, or "OK" and what Kafka read.
+ * A pattern declares the topic.
  */
 public final class CheckBatches {
     public static void main(String[] arguments) throws Exception {
@@ -47,7 +48,8 @@ public final class CheckBatches {
                 int at = Integer.parseInt(words[2]) % batch.limit();
                 batch.put(at, (byte) (batch.get(at) ^ Integer.parseInt(words[3])));
             }
-            Refusal refusal = new BatchCheck().check(batch, new ValueFormat(words[0], words[0]));
+            var format = new ValueFormat(words[0], words[0], true);
+            Refusal refusal = new BatchCheck().check(batch, format);
             return refusal == null ? read(batch) : refusal.name();
         }
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from strongbox_messages import DecryptionError
 from strongbox_messages.session_header import TEXTS, SessionHeader, parse, split
 
+from strongbox.roles.messages.streams_framing import unwrap_messages
 from tests.support.clients.produce_requests import CODECS, make_header, make_message
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import examples
@@ -25,6 +26,10 @@ REFUSALS = {
     "clear": "PLAINTEXT", "version": "MALFORMED", "malformed": "MALFORMED", "flags": "MALFORMED",
     "topic": "OTHER_TOPIC",
 }  # fmt: skip
+SUFFIXES = [
+    "changelog", "repartition", "subscription-registration-topic", "subscription-response-topic",
+    "subscription-store-changelog",
+]  # fmt: skip
 
 
 @pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release.version)
@@ -133,18 +138,32 @@ def test_values_of_kafka_streams_pass_unless_they_wrap_plaintext(check):
             assert check([value]) == "PLAINTEXT", line
 
 
-@pytest.mark.parametrize(
-    "suffix",
-    ["changelog", "repartition", "subscription-registration-topic", "subscription-response-topic"],
-)
+@pytest.mark.parametrize("suffix", SUFFIXES)
 def test_text_is_refused_in_each_kind_of_streams_topic(check, suffix):
     for value in (b"", b"4", b'{"card": "4111 1111 1111 1111"}' * 9):
         assert check([value], topic=f"shop-{suffix}") == "PLAINTEXT"
 
 
-def test_avro_is_refused_in_a_store_that_is_named_like_a_joins(check):
-    avro = b"\0\0\0\0\7" + b"&4111 1111 1111 1111"
-    assert check([avro], topic="shop-subscription-store-changelog") == "PLAINTEXT"
+@pytest.mark.parametrize("suffix", SUFFIXES)
+def test_value_with_a_schema_id_is_refused_in_each_kind_of_streams_topic(check, suffix):
+    for schema_id in (1, 300, 100_001, 5_000_000):
+        avro = b"\0" + schema_id.to_bytes(4) + b"&4111 1111 1111 1111"
+        assert check([avro], topic=f"shop-{suffix}") == "PLAINTEXT"
+
+
+def test_changed_values_without_a_message_pass_exactly_if_verify_accepts_them(check):
+    lines = (PROJECT / "tests/data/streams/values.txt").read_text().splitlines()
+    values = {(topic, base64.b64decode(value)) for _, topic, value in map(str.split, lines)}
+    empty = sorted(it for it in values if not unwrap_messages(*it))
+    assert len({topic for topic, _ in empty}) > 3
+    for topic, value in empty:
+        for at in range(len(value)):
+            for changed in (
+                value[:at],
+                *(value[:at] + it + value[at + 1 :] for it in (b"\0", b"@")),
+            ):
+                expected = "PLAINTEXT" if unwrap_messages(topic, changed) else [changed]
+                assert check([changed], topic=topic) == expected, (topic, changed)
 
 
 @pytest.mark.parametrize("codec", CODECS)

@@ -83,7 +83,9 @@ def check_refusal(it: CheckInput) -> CheckResult:
 )  # fmt: skip
 def check_stored_records(it: CheckInput) -> CheckResult:
     def search(rounds: list[tuple[list[OffsetRange], int]]) -> list[list[SearchResult]]:
-        results = get_cached_or_query(make_search_probe(it.connection, rounds), it.name)
+        topics = {wanted.topic for ranges, _ in rounds for wanted in ranges}
+        named = sorted(filter(it.settings.is_declared_by_name, topics))
+        results = get_cached_or_query(make_search_probe(it.connection, rounds, named), it.name)
         return require_fact(results, "the records of the encrypted topics")
 
     baseline = it.find_baseline(_STORED_ID)

@@ -69,7 +69,7 @@ def evaluate_message_encryption(
     encrypted = [
         topic
         for topic, value in messages
-        if any(message.startswith(_MAGIC) for message in _list_messages(topic, value))
+        if any(message.startswith(_MAGIC) for message in _list_messages(settings, topic, value))
     ]
     evidence = (
         f"{count_with_noun(len(encrypted), 'encrypted record')} from "
@@ -109,7 +109,9 @@ def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples
     declaration.
     """
     findings: dict[str, None] = {}
-    unwrapped = [(topic, it) for topic, value in messages for it in _list_messages(topic, value)]
+    unwrapped = [
+        (topic, it) for topic, value in messages for it in _list_messages(settings, topic, value)
+    ]
     for topic, value in unwrapped:
         declared = settings.find_topic_settings(topic)
         if declared is None:
@@ -145,18 +147,21 @@ def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples
     return list(findings)
 
 
-def _list_messages(topic: str, value: bytes) -> list[bytes]:
+def _list_messages(settings: MessagesSettings, topic: str, value: bytes) -> list[bytes]:
     """Return the application's messages in a sampled value. A tombstone has none."""
     if value == NULL.encode():
         return []
-    return [value] if value.startswith(_MAGIC) else unwrap_messages(topic, value)
+    if value.startswith(_MAGIC) or settings.is_declared_by_name(topic):
+        return [value]
+    return unwrap_messages(topic, value)
 
 
 def _list_declared_heads(settings: MessagesSettings, topic: str) -> dict[bytes, str]:
     """Return the domain, topic, writer and key that a head may have, encoded, with that key."""
     source = settings.source_topic_of_mirror(topic)
     heads: dict[bytes, str] = {}
-    for name in (source, *list_possible_join_names(source)):
+    joins = [] if settings.is_declared_by_name(topic) else list_possible_join_names(topic)
+    for name in (source, *joins):
         if declared := settings.find_topic_settings(name):
             heads |= {
                 _encode_length_prefixed(settings.domain, name, writer, *key.split(":", 1)): key

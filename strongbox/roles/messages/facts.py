@@ -34,10 +34,10 @@ def make_survey_probe(
 
 
 def make_search_probe(
-    connection: ServerConnection, rounds: list[tuple[list[OffsetRange], int]]
+    connection: ServerConnection, rounds: list[tuple[list[OffsetRange], int]], named: list[str]
 ) -> HostQuery[list[list[SearchResult]] | None]:
     """Return the query for `search_plaintext`. A host without Python has no result."""
-    return make_probe_query(search_plaintext, connection, rounds, on_new_host=None)
+    return make_probe_query(search_plaintext, connection, rounds, named, on_new_host=None)
 
 
 def make_key_probe(

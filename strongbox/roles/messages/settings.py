@@ -291,6 +291,12 @@ class MessagesSettings(RoleSettings):
         names = (topic, *(f"{topic[:end]}*" for end in range(len(topic), 0, -1)))
         return next((name for name in names if name in self.topics), "")
 
+    def is_declared_by_name(self, topic: str) -> bool:
+        """Return whether a topic is declared by its full name, or as a mirror. It is then none of
+        Kafka Streams' internal topics, whatever its name.
+        """
+        return self.source_topic_of_mirror(topic) in self.topics
+
     def source_topic_of_mirror(self, topic: str) -> str:
         """Return the name of the topic that *topic* mirrors, or *topic* itself if it is not a
         mirror.

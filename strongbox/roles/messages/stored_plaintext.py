@@ -23,6 +23,7 @@ from strongbox.roles.messages.evidence import describe_allowed_plaintext
 from strongbox.roles.messages.host.plaintext_search import OffsetRange, SearchResult, TopicSurvey
 from strongbox.roles.messages.refusal_evidence import list_failed_probes
 from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.streams_framing import is_named_like_internal_topic
 
 UNGUARDED_LIMIT_S, GUARDED_LIMIT_S = 300, 15
 _NEVER = -1
@@ -116,6 +117,16 @@ def _get_clear_until(settings: MessagesSettings, topic: str) -> str:
     return (declared and declared.clear_until) or "-"
 
 
+def _identify_topic(settings: MessagesSettings, partition: OffsetRange) -> str:
+    """Return a topic's ID in the baseline. It changes with what counts as plaintext in the topic,
+    so that the records are read again.
+    """
+    if not is_named_like_internal_topic(partition.topic):
+        return partition.topic_id
+    values = "bare" if settings.is_declared_by_name(partition.topic) else "framed"
+    return f"{partition.topic_id}/{values}"
+
+
 def _covers(name: str, topic: str) -> bool:
     return topic.startswith(name[:-1]) if name.endswith("*") else topic == name
 
@@ -135,7 +146,7 @@ def _resume(
     partition: OffsetRange,
 ) -> _Progress:
     """Return what still holds of an earlier verification's knowledge of a partition."""
-    key = (partition.topic, partition.topic_id, partition.partition)
+    key = (partition.topic, _identify_topic(settings, partition), partition.partition)
     clear_until, state = before.get(key, ("", _Progress()))
     if max(state.clean, state.guarded) > partition.end:  # it was truncated or restored
         state = _Progress()
@@ -213,7 +224,7 @@ def _format_baseline(
     """Return a line for each topic: ``NAME ID CLEAR_UNTIL PARTITION:CLEAN:GUARDED ...``."""
     words: dict[_Topic, list[str]] = {}
     for it, state in progress.items():
-        topic = (it.topic, it.topic_id, _get_clear_until(settings, it.topic))
+        topic = (it.topic, _identify_topic(settings, it), _get_clear_until(settings, it.topic))
         words.setdefault(topic, []).append(f"{it.partition}:{state.clean}:{state.guarded}")
     return [" ".join([*topic, *partitions]) for topic, partitions in words.items()]
 

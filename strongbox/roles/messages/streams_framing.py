@@ -4,6 +4,9 @@ hosts too.
 Streams wraps what a serializer returns in formats of its own. Each reader below names the class
 that writes its format. The changelogs of all other stores, also timestamped and versioned ones,
 hold the bare message.
+
+Internal topics are declared by a pattern. Callers do not unwrap the values of a topic that is
+declared by its full name. ValueFormat.java makes the same checks in brokers.
 """
 
 from __future__ import annotations
@@ -15,9 +18,6 @@ from strongbox.roles.messages.host.record_sampler import FRAMED_BYTES
 
 _NULL, _SAME_AS_PRIOR = -1, -2
 _HAS_NO_HASH, _HASH_BYTES = 0x80, 16
-# A zero and a schema ID below 131,072, as Confluent's serializers write them. Of subscriptions,
-# only one in 128 deletions in the format of Streams before 3.3 begins like that.
-_SCHEMA_REGISTRY_STARTS = (b"\0\0\0", b"\0\0\1")
 # More than the fields of an encrypted message's head that are checked.
 _LEAST_BYTES_OF_CUT_MESSAGE = 1000
 
@@ -114,9 +114,11 @@ def _read_subscription(buffer: _Buffer, instructions: range = range(4)) -> Itera
     version = first & ~_HAS_NO_HASH
     instruction = buffer.read_int(1)
     _require(version in (0, 1) and instruction in instructions)
+    # A value with a schema registry's ID begins with two zeros. So does one kind of deletion, but
+    # only before Streams 3.3.
+    _require((first, instruction) != (0, 0))
     if not first & _HAS_NO_HASH:
-        start = bytes([first, instruction]) + buffer.read(_HASH_BYTES)
-        _require(not start.startswith(_SCHEMA_REGISTRY_STARTS))
+        buffer.read(_HASH_BYTES)
     if version == 0:
         buffer.read(buffer.remaining)
     else:
@@ -149,6 +151,10 @@ _READERS: list[tuple[str, Callable[[_Buffer], Iterator[bytes]]]] = [
     (r"-changelog", _read_unjoined_records),
     (r"-repartition", _read_change),
 ]
+
+
+def is_named_like_internal_topic(topic: str) -> bool:
+    return any(re.search(f"{suffix}$", topic.lower()) for suffix, _ in _READERS)
 
 
 def unwrap_messages(topic: str, value: bytes) -> list[bytes]:

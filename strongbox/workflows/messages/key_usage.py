@@ -61,7 +61,7 @@ def report_key_usage(
             continue
         declaration = declared.find_topic_settings(topic)
         try:
-            scan = topic_scan.scan(topic, settings, partial(unwrap_messages, topic))
+            scan = topic_scan.scan(topic, settings, partial(_list_messages, declared, topic))
             plaintext += _describe_forbidden_plaintext(topic, scan, declaration)
             if as_json:
                 keys = _list_keys(scan, declaration)
@@ -86,6 +86,10 @@ def _require_visible_patterns(admin: AdminClient, names: Sequence[str], client: 
                 f"the principal in {client} may not see all topics of {pattern}: name each topic, "
                 "or pass another bundle's librdkafka.properties with --client"
             )
+
+
+def _list_messages(declared: MessagesSettings, topic: str, value: bytes) -> list[bytes]:
+    return [value] if declared.is_declared_by_name(topic) else unwrap_messages(topic, value)
 
 
 def _describe_forbidden_plaintext(

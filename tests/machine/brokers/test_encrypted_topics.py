@@ -227,6 +227,41 @@ def test_message_must_be_for_the_topic_or_for_the_one_that_it_mirrors(broker):
         assert is_refused(broker.node, topic, make_message(source)) == ((topic, source) in others)
 
 
+def test_topic_that_is_named_like_a_joins_stores_no_value_with_a_schema_id(broker, admin_config):
+    topic = "vault-news-subscription-registration-topic"
+    batch = [(topic, 0, make_batch(b"\0\0\0\0\7" + CANARY))]
+    create_topic(broker, admin_config, topic, [2])
+    try:
+        for declared in (DECLARED | {topic: KEY}, DECLARED):
+            declare(broker, declared)
+            assert send(broker.node, batch) == {topic: INVALID_RECORD}
+        assert not any(CANARY in segment for segment in read_segments(broker, topic))
+    finally:
+        declare(broker, DECLARED)
+        admin = AdminClient(admin_config)
+        admin.delete_topics([topic])[topic].result()
+
+
+def test_formats_of_kafka_streams_pass_only_in_a_topic_that_a_pattern_declares(broker):
+    lines = (Path(__file__).parents[2] / "data/streams/values.txt").read_text().splitlines()
+    values = [(topic, base64.b64decode(value)) for _, topic, value in map(str.split, lines)]
+    frames = {(topic, it) for topic, it in values if b"canary" not in it and it[0] != 0xF8}
+    frames.add(("shop-late-Buffer-changelog", make_message("shop-late")))
+    named = {topic: KEY | {"mirrors": [f"shop-eu.{topic}"]} for topic, _ in frames}
+    try:
+        declare(broker, DECLARED | {"shop-*": KEY})
+        assert not any(is_refused(broker.node, *frame) for frame in frames)
+        declare(broker, DECLARED | {f"{topic}*": KEY for topic in named})
+        assert not any(is_refused(broker.node, *frame) for frame in frames)
+        declare(broker, DECLARED | {"shop-*": KEY} | named)
+        for topic, value in frames:
+            assert is_refused(broker.node, topic, value), topic
+            assert is_refused(broker.node, f"shop-eu.{topic}", value), topic
+        assert not any(is_refused(broker.node, topic, make_message(topic)) for topic in named)
+    finally:
+        declare(broker, DECLARED)
+
+
 def test_later_declaration_takes_effect_at_once_and_keeps_the_old_records(broker, admin_config):
     batch = [("receipts", 0, make_batch(b"old"))]
     try:

@@ -43,7 +43,9 @@ class Topic:
     """A topic with a partition for each codec, and the verifications of it."""
 
     def __init__(self, broker, config, folder):
-        self.name, self.broker, self.config = f"cards-{uuid.uuid4().hex[:8]}", broker, config
+        # It is no topic of Kafka Streams, despite its name.
+        self.name = f"cards-{uuid.uuid4().hex[:8]}-subscription-response-topic"
+        self.broker, self.config = broker, config
         self.admin, self.baseline, self.rules = AdminClient(config), (), frozenset()
         self.connection = build_broker_connection(broker.node).to(
             *(it.bootstrap_servers[0] for it in (broker.first, broker.node))
@@ -193,6 +195,16 @@ def test_plaintext_from_before_the_declaration_is_found_in_each_codec_until_it_i
         CheckOutcome.HOLDS,
         f"no plaintext in 5 partitions of {topic.name}",
     )
+
+
+def test_value_in_a_format_of_kafka_streams_is_found_once_its_topic_is_declared_by_name(topic):
+    topic.send(b"\0\0\0\0\7ann@shop.com")
+    topic.declare(f"{topic.name}*")
+    topic.apply()
+    assert topic.verify()[1][0] is CheckOutcome.HOLDS
+    topic.declare()
+    topic.apply()
+    assert topic.verify()[1][0] is CheckOutcome.FINDING
 
 
 @pytest.mark.parametrize("topic", CODECS[1:], indirect=True)

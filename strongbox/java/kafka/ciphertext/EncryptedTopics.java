@@ -29,7 +29,7 @@ final class EncryptedTopics {
                     AccessControlEntryFilter.ANY);
 
     /** @param source the topic that this one mirrors, or null */
-    private record Rule(String source, LocalDate clearUntil) {
+    private record Rule(String source, LocalDate clearUntil, boolean isPattern) {
         /** While a declaration changes, a topic has two rules. */
         Rule selectStricter(Rule other) {
             return other.clearUntil.isBefore(clearUntil) ? other : this;
@@ -71,11 +71,8 @@ final class EncryptedTopics {
         change.run();
     }
 
-    /**
-     * Returns the name for which a topic's messages must be encrypted, or null if the topic may get
-     * plaintext today.
-     */
-    String findSource(String topic) {
+    /** Returns the format that a topic's values must have, or null if it may get plaintext today. */
+    ValueFormat findFormat(String topic) {
         Rules current = rules;
         if (current == null) {
             current = load();
@@ -89,7 +86,7 @@ final class EncryptedTopics {
         if (rule == null || !LocalDate.now(ZoneOffset.UTC).isAfter(rule.clearUntil)) {
             return null;
         }
-        return rule.source == null ? topic : rule.source;
+        return new ValueFormat(topic, rule.source == null ? topic : rule.source, rule.isPattern);
     }
 
     private synchronized Rules load() {
@@ -116,10 +113,12 @@ final class EncryptedTopics {
     private static Rule parse(String name, String principal) {
         String[] fields = principal.split(":");
         String source = fields.length < 2 || fields[1].equals(name) ? null : fields[1];
+        boolean isPattern = name.endsWith("*");
         try {
-            return new Rule(source, fields.length == 3 ? LocalDate.parse(fields[2]) : LocalDate.MIN);
+            LocalDate clearUntil = fields.length == 3 ? LocalDate.parse(fields[2]) : LocalDate.MIN;
+            return new Rule(source, clearUntil, isPattern);
         } catch (DateTimeParseException damaged) {
-            return new Rule(source, LocalDate.MIN);
+            return new Rule(source, LocalDate.MIN, isPattern);
         }
     }
 }

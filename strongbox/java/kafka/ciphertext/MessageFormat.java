@@ -92,7 +92,7 @@ final class MessageFormat {
         return next >= '!' && next <= '~' && next != ',';
     }
 
-    private static boolean isInName(byte next) {
+    static boolean isInName(byte next) {
         return next > 0 && Character.isLetterOrDigit(next)
                 || next == '.'
                 || next == '_'

@@ -88,9 +88,9 @@ final class PlaintextFilter {
             var resource = actions.get(index).resourcePattern();
             if (resource.resourceType() == ResourceType.TOPIC
                     && results.get(index) == AuthorizationResult.ALLOWED) {
-                String source = topics.findSource(resource.name());
-                if (source != null) {
-                    formats.put(resource.name(), new ValueFormat(resource.name(), source));
+                ValueFormat format = topics.findFormat(resource.name());
+                if (format != null) {
+                    formats.put(resource.name(), format);
                 }
             }
         }

@@ -6,9 +6,11 @@ import java.util.regex.Pattern;
 
 /**
  * Finds and checks the messages in a topic's values. A value is one message, except in Kafka
- * Streams' internal topics, where Streams may wrap several or none.
+ * Streams' internal topics, where Streams may wrap several or none. Those are declared by a pattern:
+ * a topic that is declared by its full name is an ordinary one, however that name ends.
  *
- * <p>Each method for a format names the class of Streams that writes it.
+ * <p>Each method for a format names the class of Streams that writes it. The checks are those of
+ * roles/messages/streams_framing.py.
  */
 final class ValueFormat {
     private static final int NULL = -1;
@@ -19,6 +21,7 @@ final class ValueFormat {
     private static final int MIN_STORED_INSTRUCTION = 2;
     private static final int MAX_INSTRUCTION = 3;
     private static final int SIZE_PER_ELEMENT = 1;
+    private static final int MAX_TOPIC_BYTES = 249;
 
     /** By the end of the topic's name. Streams numbers the joins that have no name. */
     private enum Kind {
@@ -53,11 +56,15 @@ final class ValueFormat {
     private final Kind kind;
     private final MessageFormat message;
 
-    /** @param source the topic for which the messages must be encrypted */
-    ValueFormat(String topic, String source) {
-        kind = Kind.of(topic);
+    /**
+     * @param source the topic for which the messages must be encrypted
+     * @param isInPattern whether a pattern declares the topic
+     */
+    ValueFormat(String topic, String source, boolean isInPattern) {
+        kind = isInPattern ? Kind.of(topic) : Kind.ORDINARY;
         // For a join's buffer, Streams gives the serializer the join's name in place of a topic.
-        message = new MessageFormat(topic.endsWith("-Buffer-changelog") ? null : source);
+        boolean isBuffer = isInPattern && topic.endsWith("-Buffer-changelog");
+        message = new MessageFormat(isBuffer ? null : source);
     }
 
     /** Checks the value that follows, which is not null, and moves past it. */
@@ -88,9 +95,17 @@ final class ValueFormat {
             throws IOException {
         int first = readByte(input, end);
         int instruction = readByte(input, end);
-        Refusal.PLAINTEXT.unless((first & ~HAS_NO_HASH) <= 1);
+        int version = first & ~HAS_NO_HASH;
+        Refusal.PLAINTEXT.unless(version <= 1);
         Refusal.PLAINTEXT.unless(minInstruction <= instruction && instruction <= MAX_INSTRUCTION);
+        // A value with a schema registry's ID begins with two zeros. So does one kind of deletion,
+        // but only before Streams 3.3.
+        Refusal.PLAINTEXT.unless(first != 0 || instruction != 0);
         skip(input, (first & HAS_NO_HASH) == 0 ? HASH_BYTES : 0, end);
+        if (version == 1) {
+            skip(input, end - input.offset() - Integer.BYTES, end); // the key
+            Refusal.PLAINTEXT.unless(readByte(input, end) == 0); // the high byte of its partition
+        }
         input.skipTo(end);
     }
 
@@ -125,7 +140,7 @@ final class ValueFormat {
     /** {@code BufferValue}, of suppress() and of a stream-table join with a grace period. */
     private void checkBufferedRecord(RecordInput input, long end) throws IOException {
         skip(input, 2 * Long.BYTES, end); // timestamp and offset
-        skip(input, readInt(input, end), end); // the source topic
+        checkTopicName(input, end); // the source topic
         skip(input, Integer.BYTES, end); // its partition
         // Record headers, which are never encrypted.
         for (int count = readInt(input, end); count > 0; count--) {
@@ -140,6 +155,14 @@ final class ValueFormat {
             }
         }
         skip(input, Long.BYTES, end); // the time of buffering
+    }
+
+    private static void checkTopicName(RecordInput input, long end) throws IOException {
+        int length = readInt(input, end);
+        Refusal.PLAINTEXT.unless(length >= 1 && length <= MAX_TOPIC_BYTES);
+        for (; length > 0; length--) {
+            Refusal.PLAINTEXT.unless(MessageFormat.isInName((byte) readByte(input, end)));
+        }
     }
 
     private void checkMessage(RecordInput input, long length, long end) throws IOException {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack
 from typing import NamedTuple
 
@@ -112,19 +112,21 @@ def _describe_error(error: Exception) -> str:
 
 
 def search_plaintext(
-    connection: ServerConnection, rounds: list[tuple[list[OffsetRange], int]]
+    connection: ServerConnection, rounds: list[tuple[list[OffsetRange], int]], named: list[str]
 ) -> list[list[SearchResult]]:
     """Search each range up to its first plaintext record.
 
     :param rounds: lists of ranges, each with the seconds that it may take.
+    :param named: the topics that are declared by their full names.
     """
     metadata = query_any_server(connection, fetch_cluster_metadata)
-    return [_search_ranges(connection, metadata, *item) for item in rounds]
+    return [_search_ranges(connection, metadata, named, *item) for item in rounds]
 
 
 def _search_ranges(
     connection: ServerConnection,
     metadata: ClusterMetadata,
+    named: Collection[str],
     ranges: Sequence[OffsetRange],
     limit_s: int,
 ) -> list[SearchResult]:
@@ -144,7 +146,9 @@ def _search_ranges(
                         raise ProtocolError("it has no leader")
                     if leader not in transports:
                         transports[leader] = stack.enter_context(connect_to(leader))
-                    result = _search_next_batches(transports[leader], wanted, result.reached)
+                    result = _search_next_batches(
+                        transports[leader], wanted, result.reached, is_named=wanted.topic in named
+                    )
             except (OSError, ProtocolError) as error:
                 transports.pop(leader, None)  # a late response would be taken for the next one
                 result = result._replace(problem=_describe_error(error))
@@ -152,11 +156,14 @@ def _search_ranges(
     return results
 
 
-def _search_next_batches(ask: Transport, wanted: OffsetRange, start: int) -> SearchResult:
+def _search_next_batches(
+    ask: Transport, wanted: OffsetRange, start: int, *, is_named: bool
+) -> SearchResult:
     reached = start
     for batch in fetch_batches(ask, wanted.topic, wanted.partition, start):
         for offset, value in batch.values:
-            if start <= offset < wanted.end and not is_encrypted(wanted.topic, value):
+            is_wanted = start <= offset < wanted.end
+            if is_wanted and not is_encrypted(wanted.topic, value, is_named=is_named):
                 return SearchResult(offset, True, "")
         reached = max(reached, min(batch.end, wanted.end))
     if reached == start:
@@ -164,9 +171,14 @@ def _search_next_batches(ask: Transport, wanted: OffsetRange, start: int) -> Sea
     return SearchResult(reached, False, "")
 
 
-def is_encrypted(topic: str, value: bytes) -> bool:
-    """Return whether a value is an encrypted message, or Kafka Streams' frame around such."""
+def is_encrypted(topic: str, value: bytes, *, is_named: bool) -> bool:
+    """Return whether a value is an encrypted message, or Kafka Streams' frame around such.
+
+    :param is_named: the topic is declared by its full name, so it has no frames.
+    """
     if value.startswith(_MAGIC_AND_VERSION):
         return True
+    if is_named:
+        return False
     messages = unwrap_messages(topic, value[:FRAMED_BYTES])
     return all(message.startswith(_MAGIC_AND_VERSION) for message in messages)

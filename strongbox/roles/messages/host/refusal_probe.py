@@ -63,7 +63,8 @@ def _offer_plaintext(ask: Transport, topic: str) -> int | None:
 
 def _encode_batch() -> bytes:
     """Return a batch of one plaintext record. Its checksum is wrong, so no log would take it."""
-    value = b"strongbox-probe"
+    # With a schema registry's ID, as that is the plaintext most like a format of Kafka Streams.
+    value = b"\0\0\0\0\1strongbox-probe"
     # Attributes, two deltas, a null key, the value, and no headers. Lengths are zigzag varints.
     record = bytes([0, 0, 0, 1, 2 * len(value)]) + value + b"\0"
     # Leader epoch, magic, checksum, attributes, last delta, two timestamps, no producer, count.

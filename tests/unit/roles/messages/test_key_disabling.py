@@ -137,6 +137,7 @@ def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, mo
         "orders": (value, None, b"clear", b"", b"clear" + value, b"\xf8SB\x01clear"),
         "migrated": (b"clear",),
         "app-a-subscription-registration-topic": (subscription,),
+        "news-subscription-registration-topic": (subscription,),
         "other": (b"clear",),
     }.items():
         for content in contents:
@@ -145,7 +146,8 @@ def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, mo
 
     def errors(topic, clear_until=""):
         site.declare(
-            **{"orders": ORDERS, "app-*": ORDERS, "migrated": ORDERS | {"clear_until": clear_until}}
+            **dict.fromkeys(("orders", "app-*", "news-subscription-registration-topic"), ORDERS),
+            migrated=ORDERS | {"clear_until": clear_until},
         )
         declared, lines = site.cluster("cluster.py").message_encryption_settings, []
         try:
@@ -159,6 +161,7 @@ def test_plaintext_is_an_error_unless_the_declaration_allows_it(site, broker, mo
     assert errors("migrated", "2020-01-01").startswith("topic migrated has 1 unencrypted record:")
     assert errors("migrated", "9999-12-31") == ""
     assert errors("app-a-subscription-registration-topic") == errors("other") == ""
+    assert "has 1 unencrypted record" in errors("news-subscription-registration-topic")
 
 
 def test_disabling_a_custody_key_or_an_invalid_key_id_is_refused(site, monkeypatch):

@@ -159,9 +159,12 @@ def test_baseline_is_forgotten_while_no_topic_is_declared():
 
 def test_only_encrypted_messages_count_also_in_a_frame_of_kafka_streams():
     message = b"\xf8SB\x01" + bytes(20)
-    assert is_encrypted("orders", message) and not is_encrypted("orders", b"")
+    assert is_encrypted("orders", message, is_named=True)
+    assert not is_encrypted("orders", b"", is_named=False)
     for old, expected in ((message, True), (b"plaintext", False)):
-        assert is_encrypted("a-repartition", bytes([2 * len(message)]) + message + old) is expected
+        change = bytes([2 * len(message)]) + message + old
+        assert is_encrypted("a-repartition", change, is_named=False) is expected
+        assert not is_encrypted("a-repartition", change, is_named=True)
 
 
 @pytest.mark.parametrize(

@@ -69,7 +69,7 @@ def test_unframed_plaintext_in_a_changelog_or_repartition_topic_fails(plaintext)
         assert "has an unencrypted message" in _find(topic, plaintext), topic
 
 
-@pytest.mark.parametrize("schema_id", [1, 7, 300, 100_001])
+@pytest.mark.parametrize("schema_id", [1, 7, 300, 100_001, 5_000_000])
 @pytest.mark.parametrize("number", ["", "-0000000006"])
 def test_message_with_a_schema_id_is_no_subscription(schema_id, number):
     topic = f"shop-named-subscription-registration{number}-topic"
@@ -79,7 +79,7 @@ def test_message_with_a_schema_id_is_no_subscription(schema_id, number):
 
 def test_subscription_of_the_first_version_passes():
     topic, value = _select("registration-topic", 0)
-    for instruction in range(4):
+    for instruction in range(1, 4):
         assert not _find(topic, bytes([0, instruction]) + value[2:-4])
 
 
@@ -94,6 +94,12 @@ def test_text_before_or_after_framing_fails():
 def test_framing_is_not_accepted_in_other_topics():
     for _, value in _ENCRYPTED:
         assert _find("orders", value)
+
+
+def test_framing_is_not_accepted_in_a_topic_that_is_declared_by_its_full_name():
+    for topic, value in _ENCRYPTED:
+        if not value.startswith(_MAGIC):
+            assert "has an unencrypted message" in _find(topic, value, names=["shop-*", topic])
 
 
 def test_writer_and_topic_of_a_framed_message_are_checked():

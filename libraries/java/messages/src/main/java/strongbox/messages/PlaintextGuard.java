@@ -121,7 +121,14 @@ public final class PlaintextGuard
     private boolean isEncrypted(String topic, Object value) {
         byte[] bytes = bytesOf(value);
         return SessionHeader.beginsAt(bytes, 0)
-                || isInStreams && StreamsTopics.hasNoPlaintext(topic, bytes);
+                || isInStreams
+                        && !isDeclaredByName(topic)
+                        && StreamsTopics.hasNoPlaintext(topic, bytes);
+    }
+
+    /** Such a topic is none of Streams' internal ones, whatever its name. Brokers agree. */
+    private boolean isDeclaredByName(String topic) {
+        return settings.keys.hasEntry(topic) || settings.renamed.containsKey(topic);
     }
 
     /** Returns no bytes for a value that a serializer has yet to convert. */
@@ -151,13 +158,20 @@ public final class PlaintextGuard
                     + "EncryptingSerializer<>(yours)";
         }
         String wrap = "wrap its value serde with new EncryptingSerde<>(serde, properties)";
+        if (isDeclaredByName(topic) && StreamsTopics.isInternal(topic)) {
+            return refusal
+                    + wrap
+                    + ". If Streams created this topic, declare it by a pattern, such as "
+                    + topic
+                    + "*";
+        }
         if (rule == Rule.ENCRYPTED) {
             return refusal + wrap;
         }
         return refusal
                 + wrap
-                + ", and declare the topic in messages_topics with this application as a writer "
-                + "and reader. If nothing in it comes from an encrypted topic, set "
+                + ", and cover the topic by a pattern in messages_topics, with this application as "
+                + "a writer and reader. If nothing in it comes from an encrypted topic, set "
                 + PropertyNames.KEYS
                 + topic
                 + " = "

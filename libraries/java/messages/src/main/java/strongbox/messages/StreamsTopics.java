@@ -13,6 +13,9 @@ final class StreamsTopics {
 
     private static final int HAS_NO_HASH = 0x80;
     private static final int HASH_BYTES = 16;
+    // Of a subscription's instructions, 0 and 1 delete it.
+    private static final int MIN_STORED = 2;
+    private static final int MAX_INSTRUCTION = 3;
 
     private StreamsTopics() {}
 
@@ -43,12 +46,12 @@ final class StreamsTopics {
             }
         }
         if (REGISTRATION.matcher(topic).matches()) {
-            return true; // a hash and a record key
+            return isSubscription(value, 0);
         }
         if (RESPONSE.matcher(topic).matches()) {
             return isEmptyResponse(value);
         }
-        return SUBSCRIPTIONS.matcher(topic).matches() && isStoredSubscription(value)
+        return SUBSCRIPTIONS.matcher(topic).matches() && isSubscription(value, MIN_STORED)
                 || isBufferedTombstone(value);
     }
 
@@ -59,13 +62,21 @@ final class StreamsTopics {
     }
 
     /**
-     * {@code SubscriptionWrapperSerde}: a version, and an instruction that deletes nothing. An
-     * application's own store can have the same name.
+     * {@code SubscriptionWrapperSerde}: a version, an instruction, perhaps a hash, a record key and,
+     * since version 1, its partition. An application's own topic or store can have the same name.
      */
-    private static boolean isStoredSubscription(byte[] value) {
-        return value.length > 2
-                && (value[0] & 0xFF & ~HAS_NO_HASH) <= 1
-                && (value[1] == 2 || value[1] == 3);
+    private static boolean isSubscription(byte[] value, int minInstruction) {
+        if (value.length < 2 || value[1] < minInstruction || value[1] > MAX_INSTRUCTION) {
+            return false;
+        }
+        int version = value[0] & 0xFF & ~HAS_NO_HASH;
+        int keyAt = (value[0] & HAS_NO_HASH) == 0 ? 2 + HASH_BYTES : 2;
+        if (version == 0) {
+            // A value with a schema registry's ID begins with two zeros.
+            return value.length >= keyAt && (value[0] != 0 || value[1] != 0);
+        }
+        int partitionAt = value.length - Integer.BYTES;
+        return version == 1 && partitionAt >= keyAt && value[partitionAt] == 0;
     }
 
     /**

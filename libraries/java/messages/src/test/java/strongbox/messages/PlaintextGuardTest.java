@@ -171,6 +171,20 @@ class PlaintextGuardTest {
         sendBytes("shop-counts-changelog", count);
     }
 
+    @Test
+    void topicThatIsOnlyNamedLikeAJoinsGetsNoPlaintext() {
+        String topic = "news-subscription-registration-topic";
+        byte[] subscription = {(byte) 0x81, 2, 'k', 0, 0, 0, 0};
+        properties.put("strongbox.keys.news-*", "vault:transit/orders");
+        actAsStreams();
+        sendBytes(topic, subscription);
+        for (String text : List.of("canary", "\0\0\0\0\7canary@example.com")) {
+            assertStopped("wrap its value serde", () -> sendBytes(topic, text.getBytes(UTF_8)));
+        }
+        properties.put("strongbox.keys." + topic, "vault:transit/orders");
+        assertStopped("such as " + topic + "*", () -> sendBytes(topic, subscription));
+    }
+
     /** The file has values of each kind of internal topic, from several releases. */
     @Test
     void valuesThatStreamsBuildsPassIfTheirSerdeEncrypts() throws IOException {
