@@ -8,15 +8,20 @@ import hmac
 import json
 import ssl
 import subprocess
+import uuid
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import ANY
 from urllib.parse import quote
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
 from pyrage import x25519
+from strongbox_messages import Encryptor, signing_key
+from strongbox_messages.custody import age
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from strongbox.engine.host_calls import host_call
@@ -26,17 +31,42 @@ from strongbox.roles.audit.files import forwarder_keystore_path
 from strongbox.roles.connect.host.group_members import probe_worker_members
 from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
+from strongbox.roles.connectors.plan import summarize_stack_trace
 from strongbox.roles.connectors.plugins import EncryptionConverter
 from strongbox.roles.messages import signing_keys
 from tests.machine.conftest import Broker
-from tests.support.execution.speed import until
+from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.simulated_calls import local_host
 from tests.support.local.software import jars
-from tests.support.local.workers import NUMBERS, OPERATORS, Worker, working
+from tests.support.local.workers import NUMBERS, OPERATORS, QUOTES, Worker, working
 from tests.support.pki import signing_ca
 
 pytestmark = takes_long
+CONNECT = "org.apache.kafka.connect"
+# The settings with which each part of a sink fails, and what its stack trace must still have.
+FAILURES = {
+    "task": (
+        {},
+        [
+            "\tat strongbox.lab.Quotes$Fails.put(Quotes.java:",
+            "\tSuppressed: java.lang.ArithmeticException\n",
+            "Caused by: java.lang.NumberFormatException\n",
+        ],
+    ),
+    "transformation": (
+        {
+            "transforms": "cast",
+            "transforms.cast.type": f"{CONNECT}.transforms.Cast$Value",
+            "transforms.cast.spec": "int32",
+        },
+        ["java.lang.NumberFormatException", "\tat java.lang.Integer.parseInt(Integer.java:"],
+    ),
+    "converter": (
+        {"value.converter.strongbox.converter": f"{CONNECT}.json.JsonConverter"},
+        [f"{CONNECT}.errors.DataException", "\tat strongbox.messages.EncryptingConverter."],
+    ),
+}
 
 
 @pytest.fixture(scope="module", params=[KAFKA_3, KAFKA_4], ids=lambda release: release.version)
@@ -487,6 +517,116 @@ def test_converter_compiled_on_a_worker_encrypts_record_values(
     consumer.close()
     assert worker.ask("/connectors/sealed", "DELETE")[0] == 204
     assert b"age-encryption.org" in values[0]
+
+
+def read_records(broker: Broker, topic: str) -> list[tuple[bytes | None, dict[str, bytes]]]:
+    """Return the value and headers of each record in a topic of one partition."""
+    config = {"bootstrap.servers": broker.address, "group.id": "nobody"}
+    with closing(Consumer(config | {"enable.partition.eof": True})) as consumer:
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        records = []
+        while not (record := consumer.poll(HANGS_S)).error():
+            records.append((record.value(), dict(record.headers() or ())))
+    return records
+
+
+class QuotingSink:
+    """An encrypted topic with one message, and a sink that fails at it."""
+
+    def __init__(self, worker: Worker, broker: Broker, folder: Path) -> None:
+        self.worker, self.broker = worker, broker
+        # The name ends like a task's in the status topic.
+        self.name, self.message = f"quotes-{uuid.uuid4().hex}-1", f"PAN{uuid.uuid4().hex}"
+        self.dead_letters = f"{self.name}-dead"
+        broker.create_topics(NewTopic(self.name, 1), NewTopic(self.dead_letters, 1))
+        key, identity = folder / "writer.pem", folder / "reader.age"
+        settings = {
+            "strongbox.domain": "payments",
+            f"strongbox.keys.{self.name}": "age:a",
+            f"strongbox.writers.{self.name}": f"till:{signing_key.create(key)}",
+            "strongbox.age.recipients.a": age.create_identity(identity),
+            "strongbox.age.identity.file": str(identity),
+        }
+        writer = {"strongbox.writer": "till", "strongbox.writer.key.file": str(key)}
+        self.ciphertext = Encryptor(settings | writer).encrypt(self.message.encode(), self.name)
+        self.encryption = {
+            "value.converter": "strongbox.messages.EncryptingConverter",
+            "value.converter.strongbox.converter": f"{CONNECT}.storage.StringConverter",
+            **{f"value.converter.{name}": value for name, value in settings.items()},
+        }
+
+    def start(self, settings: dict[str, str], *, encrypted: bool = True) -> None:
+        producer = Producer({"bootstrap.servers": self.broker.address})
+        producer.produce(self.name, self.ciphertext if encrypted else self.message)
+        assert producer.flush(HANGS_S) == 0
+        config = {"connector.class": QUOTES, "topics": self.name}
+        config |= self.worker.own_stores(self.name) | (self.encryption if encrypted else {})
+        status, body = self.worker.ask(f"/connectors/{self.name}/config", "PUT", config | settings)
+        assert status == 201, body
+
+    def await_trace(self) -> str:
+        def list_traces() -> list[str]:
+            status = self.worker.ask(f"/connectors/{self.name}/status")[1]
+            parts = [status.get("connector", {}), *status.get("tasks", ())]
+            return [part["trace"] for part in parts if "trace" in part]
+
+        until(list_traces, "the failure")
+        return list_traces()[0]
+
+    def await_dead_letter(self, settings: dict[str, str], **options: bool):
+        queue = {
+            "errors.tolerance": "all",
+            "errors.deadletterqueue.topic.name": self.dead_letters,
+            "errors.deadletterqueue.context.headers.enable": "true",
+        }
+        self.start(settings | queue, **options)
+        until(lambda: read_records(self.broker, self.dead_letters), "the dead letter")
+        return read_records(self.broker, self.dead_letters)[0]
+
+
+@pytest.fixture
+def sink(worker: Worker, broker: Broker, tmp_path: Path) -> Iterator[QuotingSink]:
+    made = QuotingSink(worker, broker, tmp_path)
+    yield made
+    until(lambda: worker.ask(f"/connectors/{made.name}", "DELETE")[0] in (204, 404), "its deletion")
+
+
+@pytest.mark.parametrize("failing", [*FAILURES, "connector"])
+def test_status_of_an_encrypted_connector_has_classes_and_frames_but_no_text(
+    sink: QuotingSink, worker: Worker, broker: Broker, failing: str
+) -> None:
+    settings, parts = FAILURES.get(failing) or (
+        {"fail.with": sink.message[::-1]},
+        ["\tat strongbox.lab.Quotes.start(Quotes.java:"],
+    )
+    sink.start(settings)
+    trace = sink.await_trace()
+    assert sink.message not in str(read_records(broker, "workers-payments-status"))
+    assert all(part in trace for part in parts), trace
+    assert "the text is only in the worker's log" in summarize_stack_trace(trace)
+    if failing != "converter":  # the library withholds that text itself
+        until(lambda: sink.message in (worker.folder / "log").read_text(), "the text in the log")
+
+
+@pytest.mark.parametrize("failing", FAILURES)
+def test_dead_letter_of_an_encrypted_connector_has_classes_and_frames_but_no_text(
+    sink: QuotingSink, failing: str
+) -> None:
+    settings, parts = FAILURES[failing]
+    value, headers = sink.await_dead_letter(settings)
+    assert value == sink.ciphertext and sink.message not in str(headers)
+    assert headers["__connect.errors.offset"] == b"0"
+    assert all(part in headers["__connect.errors.exception.stacktrace"].decode() for part in parts)
+
+
+def test_status_of_an_unencrypted_connector_keeps_its_text(sink: QuotingSink) -> None:
+    sink.start({}, encrypted=False)
+    assert f"cannot store {sink.message}" in sink.await_trace()
+
+
+def test_dead_letter_of_an_unencrypted_connector_keeps_its_text(sink: QuotingSink) -> None:
+    _, headers = sink.await_dead_letter({}, encrypted=False)
+    assert sink.message.encode() in headers["__connect.errors.exception.message"]
 
 
 def test_brokers_list_the_running_worker(worker: Worker, broker: Broker) -> None:

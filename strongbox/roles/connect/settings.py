@@ -28,6 +28,8 @@ _ENFORCED = {"exactly.once.source.support": "enabled"} | {
     )
 }
 _FACTORS = tuple(f"{name}.storage.replication.factor" for name in ("config", "offset", "status"))
+# Of a worker's own clients, and of its connectors' producers.
+_INTERCEPTORS = ("interceptor.classes", "producer.interceptor.classes")
 # Properties that strongbox manages, or that would weaken its protections.
 _REFUSED = (
     (r"(listeners|rest\.|admin\.listeners|access\.control|response\.http).*",
@@ -111,7 +113,8 @@ class ConnectSettings(ServiceSettings):
     viewers: Annotated[Names, AfterValidator(_validate_operator_names)] = Field(
         default=(),
         description="Operators, as NAME@operators, who may only read from the REST API. A failed "
-        "task's error, which they can read, can quote a message.",
+        "task's error, which they can read, can quote a message, unless the connector is "
+        "encrypted.",
     )
     heap: Annotated[
         str, AfterValidator(jvm_option_validation.make_heap_validator(_LEAST_HEAP_MIB))
@@ -153,7 +156,16 @@ class ConnectSettings(ServiceSettings):
     @property
     def extra_properties(self) -> dict[str, str]:
         """The properties of connect_config that strongbox does not write itself."""
-        return {name: value for name, value in self.config.items() if name not in _FACTORS}
+        own = (*_FACTORS, *_INTERCEPTORS)
+        return {name: value for name, value in self.config.items() if name not in own}
+
+    @property
+    def interceptors(self) -> dict[str, str]:
+        """The properties that list interceptors: those of connect_config, then strongbox's."""
+        return {
+            name: ",".join(filter(None, (self.config.get(name), "strongbox.ErrorFilter")))
+            for name in _INTERCEPTORS
+        }
 
     def find_replication_conflicts(self, factor: int) -> list[str]:
         """Return a message for each internal topic for which connect_config has another

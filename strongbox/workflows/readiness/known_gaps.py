@@ -579,13 +579,13 @@ _GAPS = (
     ),
     KnownGap(
         "connector-errors-quote-data",
-        Severity.MEDIUM,
+        Severity.LOW,
         GapKind.INHERENT,
         when.ENCRYPTING_CONNECTOR,
-        title="Error messages can reveal encrypted data",
-        statement="A connector's errors can quote the plaintext of encrypted messages. They reach "
-        "the workers' status topic and logs, and the output of commands, but no report.",
-        fix="Restrict the status topic, the logs and `connect_viewers`.",
+        title="Workers' logs can reveal encrypted data",
+        statement="A connector's errors can quote the plaintext of encrypted messages. Their texts "
+        "are in the workers' logs.",
+        fix="Restrict the workers' logs, and any copies of them.",
         page="connect.md#encrypt-a-connectors-messages",
     ),
     KnownGap(

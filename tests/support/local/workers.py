@@ -30,7 +30,7 @@ from tests.support.pki.tls import CLUSTER, YEAR, make_cluster
 
 HOST = "localhost"
 DATA = Path(__file__).parents[2] / "data"
-NUMBERS = "strongbox.lab.Numbers"
+NUMBERS, QUOTES = "strongbox.lab.Numbers", "strongbox.lab.Quotes"
 SHOWN = {
     "operator": certificate_profiles.operator(CLUSTER, "ann"),
     "viewer": certificate_profiles.operator(CLUSTER, "monitor"),
@@ -171,15 +171,20 @@ class Worker:
 
 def sources(libs: Path, folder: Path) -> None:
     """Compile the test connector `NUMBERS` into a plugin in *folder*."""
+    _build_plugin(libs, folder, NUMBERS, "source.SourceConnector")
+
+
+def _build_plugin(libs: Path, folder: Path, connector: str, kind: str) -> None:
+    simple_name = connector.rpartition(".")[2]
     folder.mkdir(parents=True)
     found = (jar for name in ("connect-api", "kafka-clients") for jar in libs.glob(f"{name}-*.jar"))
     jars = ":".join(map(str, found))
     java = [*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-cp", jars]
-    subprocess.run([*java, "-d", folder / "classes", DATA / "Numbers.java"], check=True)
-    with zipfile.ZipFile(folder / "numbers.jar", "w") as jar:
+    subprocess.run([*java, "-d", folder / "classes", DATA / f"{simple_name}.java"], check=True)
+    with zipfile.ZipFile(folder / f"{simple_name.lower()}.jar", "w") as jar:
         for item in (folder / "classes").rglob("*.class"):
             jar.write(item, item.relative_to(folder / "classes"))
-        jar.writestr("META-INF/services/org.apache.kafka.connect.source.SourceConnector", NUMBERS)
+        jar.writestr(f"META-INF/services/org.apache.kafka.connect.{kind}", connector)
     shutil.rmtree(folder / "classes")
 
 
@@ -194,6 +199,7 @@ def ours(libs: Path, folder: Path) -> list[str]:
     config.write_text(lines.replace("/run/strongbox-kafka-connect", str(folder)))
     (folder / "started-with").touch()
     sources(libs, folder / "plugins/numbers")
+    _build_plugin(libs, folder / "plugins/quotes", QUOTES, "sink.SinkConnector")
     # Kafka's jars come first, so that the classes patched for brokers do not override them.
     classpath = f"{libs}/*:{redactor.directory.replace('/opt', compiled(redactor, libs))}"
     return [*log.option(str(config)).split(), "-cp", classpath]
@@ -256,6 +262,8 @@ value.converter=org.apache.kafka.connect.storage.StringConverter
 exactly.once.source.support=enabled
 scheduled.rebalance.max.delay.ms=0
 connector.client.config.override.policy=strongbox.OwnIdentity
+interceptor.classes=strongbox.ErrorFilter
+producer.interceptor.classes=strongbox.ErrorFilter
 plugin.path={folder}/plugins
 listeners=https://127.0.0.1:{port}
 rest.advertised.host.name=localhost

@@ -67,6 +67,7 @@ WORKER = WORKER_CLIENTS | {
     "exactly.once.source.support": "enabled",
     "rest.extension.classes": "strongbox.RestGate",
     "connector.client.config.override.policy": "strongbox.OwnIdentity",
+    **prefixed({"interceptor.classes": "strongbox.ErrorFilter"}, "", "producer."),
     "admin.listeners": "",
     **prefixed(MUTUAL_TLS, "listeners.https."),
     **prefixed({"storage.replication.factor": "3"}, "config.", "offset.", "status."),

@@ -72,6 +72,12 @@ def test_config_provider_paths_exclude_the_workers_keystore():
     assert not [path for path in allowed if of.rest.keystore.startswith(path)]
 
 
+def test_error_filter_follows_the_interceptors_of_connect_config():
+    found = configured(host(connect_config={"producer.interceptor.classes": "a.B"}))
+    assert found["interceptor.classes"] == "strongbox.ErrorFilter"
+    assert found["producer.interceptor.classes"] == "a.B,strongbox.ErrorFilter"
+
+
 def test_connect_config_overrides_the_defaults():
     found = configured(
         host(connect_config={"value.converter": "a.B", "offset.flush.interval.ms": 5})
