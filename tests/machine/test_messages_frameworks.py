@@ -165,6 +165,7 @@ def test_examples_of_the_readmes_send_a_record_from_python_to_java(java, broker,
     (folder / "client-messages.properties").write_text(
         f"{connection}strongbox.settings.file=messages.properties\n"
         "value.deserializer=strongbox.messages.DecryptingDeserializer\nauto.offset.reset=earliest\n"
+        "enable.auto.commit=false\n"
     )
     (folder / "ReadOrders.java").write_text(example("java"))
     run_for_output(sys.executable, "-c", example("python"), cwd=folder)

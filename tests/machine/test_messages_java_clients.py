@@ -39,7 +39,7 @@ MESSAGES = [
     [f"order {partition}/{offset}." for offset in range(len(keys))]
     for partition, keys in enumerate(KEYS)
 ]
-WAITS, BLOCKS = "waiting for the key service", "blocks until its process is killed"
+WAITS = "waiting for the key service"
 _LOG4J = """
 log4j.rootLogger=WARN, out
 log4j.appender.out=org.apache.log4j.ConsoleAppender
@@ -270,10 +270,8 @@ def hears(program, *texts):
 
 
 def terminate(program):
-    """Ask the program to stop, and kill it if it blocks, as a service manager does."""
     program.process.terminate()
-    until(lambda: program.ended() or BLOCKS in program.output(), "the end of the program")
-    program.process.kill()
+    until(program.ended, "the end of the program")
     program.finish()
 
 
@@ -293,8 +291,9 @@ def without(properties, *names):
     ],
 )
 def test_reader_with_default_settings_loses_no_record(applications, openbao, kind):
-    # Only an object needs the bundle's enable.auto.commit=false.
-    defaults = None if kind == "object" else without(applications.bundle(), "enable.auto.commit")
+    # Only a plain consumer needs the bundle's enable.auto.commit=false.
+    is_plain = kind in {"class", "object", "serde"}
+    defaults = None if is_plain else without(applications.bundle(), "enable.auto.commit")
     delivered = set()
 
     def start():
@@ -344,13 +343,14 @@ def test_console_with_invalid_settings_reads_nothing(applications):
 @pytest.mark.parametrize(
     ("kind", "more", "reason"),
     [
-        ("object", {}, "passed as an object refuses auto-commit"),
-        ("class", {"group.protocol": "consumer"}, "a background thread auto-commits"),
-        ("class", {}, "auto.offset.reset is missing"),
+        ("object", {}, "set enable.auto.commit=false"),
+        ("class", {}, "set enable.auto.commit=false"),
+        ("serde", {"auto.offset.reset": "earliest"}, "use DecryptingDeserializer"),
+        ("class", {"enable.auto.commit": "false"}, "auto.offset.reset is missing"),
         ("share", {}, "a share consumer cannot read encrypted topics"),
         ("console-share", {}, "a share consumer cannot read encrypted topics"),
     ],
-    ids=["object", "protocol", "reset", "share", "console-share"],
+    ids=["object", "class", "serde", "reset", "share", "console-share"],
 )
 def test_consumer_that_could_lose_records_is_refused(applications, kind, more, reason):
     left_out = ("enable.auto.commit", "auto.offset.reset", "interceptor.classes")

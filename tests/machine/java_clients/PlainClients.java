@@ -38,8 +38,7 @@ public class PlainClients {
             case "class" -> consume(properties, null, topic);
             case "object" -> consume(properties, configured(properties), topic);
             case "serde" -> {
-                var settings = Map.of("strongbox.settings.file", "messages.properties");
-                var serde = new EncryptingSerde<>(Serdes.String(), settings);
+                var serde = new EncryptingSerde<>(Serdes.String(), properties);
                 consume(properties, serde.deserializer(), topic);
             }
             case "share" -> share(properties, null, topic);
@@ -72,9 +71,7 @@ public class PlainClients {
             consumer.subscribe(List.of(topic));
             while (true) {
                 consumer.poll(SECOND).forEach(record -> System.out.println(record.value()));
-                if (properties.containsKey("enable.auto.commit")) {
-                    consumer.commitSync();
-                }
+                consumer.commitSync();
             }
         }
     }

@@ -10,6 +10,7 @@ import java.util.regex.Pattern;
  */
 final class Callers {
     private static final StackWalker STACK = StackWalker.getInstance();
+    private static final String CONSUMER_PACKAGE = "org.apache.kafka.clients.consumer.";
     private static final Pattern SHARE_CONSUMER =
             Pattern.compile(".*kafka\\..*\\.(Kafka|Console)ShareConsumer");
     private static final Pattern CONSOLE_CONSUMER =
@@ -29,10 +30,18 @@ final class Callers {
                                 .filter(name -> name.startsWith("org.apache.kafka."))
                                 .filter(name -> !name.startsWith("org.apache.kafka.common."))
                                 .limit(1)
-                                .anyMatch(
-                                        name ->
-                                                name.startsWith(
-                                                        "org.apache.kafka.clients.consumer.")));
+                                .anyMatch(name -> name.startsWith(CONSUMER_PACKAGE)));
+    }
+
+    /** Whether a consumer calls this class itself, so that nothing between them catches. */
+    static boolean isConsumerDirectlyAbove(Class<?> callee) {
+        return STACK.walk(
+                frames ->
+                        frames.map(StackWalker.StackFrame::getClassName)
+                                .dropWhile(name -> !name.equals(callee.getName()))
+                                .dropWhile(name -> name.equals(callee.getName()))
+                                .limit(1)
+                                .anyMatch(name -> name.startsWith(CONSUMER_PACKAGE)));
     }
 
     static boolean isShareConsumer() {

@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.function.Supplier;
 import org.apache.kafka.common.ClusterResource;
 import org.apache.kafka.common.ClusterResourceListener;
+import org.apache.kafka.common.errors.SerializationException;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
@@ -19,6 +20,7 @@ import org.apache.kafka.common.serialization.Deserializer;
  * properties.put("value.deserializer", DecryptingDeserializer.class);
  * properties.put("strongbox.deserializer", StringDeserializer.class);
  * properties.put("strongbox.settings.file", "messages.properties");
+ * properties.put("interceptor.classes", PlaintextGuard.class.getName());
  * properties.put("enable.auto.commit", false);
  * properties.put("auto.offset.reset", "earliest");
  * }</pre>
@@ -29,15 +31,18 @@ import org.apache.kafka.common.serialization.Deserializer;
  * message.
  *
  * <p>To pass it to a consumer as an object, first call {@link #configure} with all of that
- * consumer's properties. Share consumers are refused.
+ * consumer's properties. Share consumers and auto-commit are refused.
  */
 public final class DecryptingDeserializer<T> implements Deserializer<T>, ClusterResourceListener {
     private final Lifecycle lifecycle = new Lifecycle();
-    private final ThreadLocal<Boolean> isThreadChecked = new ThreadLocal<>();
     private final boolean createsInner;
     private volatile Deserializer<T> inner;
     private volatile Decryptor decryptor;
-    private volatile boolean mayAutoCommit;
+    /** Has a value in each thread whose caller has been checked. */
+    private volatile ThreadLocal<CurrentPoll> polls = new ThreadLocal<>();
+    private volatile boolean refusesConsumers;
+    private volatile boolean seesEndOfPoll;
+    private volatile int closes;
 
     /** Creates a deserializer whose inner one is named by {@code strongbox.deserializer}. */
     public DecryptingDeserializer() {
@@ -60,13 +65,17 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
     public void configure(Map<String, ?> properties, boolean isKey) {
         InnerSerde.refuseKeys(isKey);
         ConsumerSafety.requireSafeProperties(properties);
-        configureWithoutConsumer(properties, isKey);
+        open(properties, true);
     }
 
     /** Configures it for Kafka Streams and the console, which deserialize after their poll. */
-    @SuppressWarnings("unchecked")
-    synchronized void configureWithoutConsumer(Map<String, ?> properties, boolean isKey) {
+    void configureWithoutConsumer(Map<String, ?> properties, boolean isKey) {
         InnerSerde.refuseKeys(isKey);
+        open(properties, ConsumerSafety.isSafeInAnyGroup(properties));
+    }
+
+    @SuppressWarnings("unchecked")
+    private synchronized void open(Map<String, ?> properties, boolean isSafeInConsumer) {
         Decryptor configured = Decryptor.of(properties);
         if (createsInner && !lifecycle.isOpen()) {
             Deserializer<T> created =
@@ -79,9 +88,12 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
             inner = created;
         }
         decryptor = configured;
-        // Clients that share this object may differ, and any that auto-commits must be protected.
-        mayAutoCommit =
-                ConsumerSafety.mayAutoCommit(properties) || mayAutoCommit && lifecycle.isOpen();
+        refusesConsumers = !isSafeInConsumer;
+        boolean hasGuard =
+                PlaintextGuard.namesClass(
+                        properties.get("interceptor.classes"), PlaintextGuard.class);
+        // Clients that share this object may differ.
+        seesEndOfPoll = hasGuard && (seesEndOfPoll || !lifecycle.isOpen());
         lifecycle.open();
     }
 
@@ -90,7 +102,8 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
         if (data == null) {
             return null;
         }
-        byte[] message = decrypt(data, 0, data.length, topic);
+        checkCaller();
+        byte[] message = decryptor.decrypt(data, 0, data.length, topic, lifecycle.waiter());
         T value = InnerFailure.guard(topic, inner, () -> inner.deserialize(topic, message));
         return InnerFailure.requireValue(value, message, topic, inner, () -> "");
     }
@@ -111,8 +124,46 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
             data.duplicate().get(value);
             return deserialize(topic, headers, value);
         }
+        CurrentPoll poll = polls.get();
+        if (poll != null && poll.hasFailedIn(this) && isCalledByConsumer()) {
+            poll.blockForever();
+        }
+        try {
+            poll = poll == null ? checkCaller() : poll;
+            T value = read(topic, headers, data);
+            if (seesEndOfPoll) {
+                poll.noteValueOf(this);
+            }
+            return value;
+        } catch (Error e) {
+            if (isCalledByConsumer()) {
+                protectRecordsFrom(e);
+            }
+            throw e;
+        }
+    }
+
+    private static boolean isCalledByConsumer() {
+        return Callers.isConsumerDirectlyAbove(DecryptingDeserializer.class);
+    }
+
+    /** Throws an exception in place of the Error if the poll has records. See {@link CurrentPoll}. */
+    private void protectRecordsFrom(Error error) {
+        CurrentPoll poll = CurrentPoll.ofThisThread();
+        if (poll.hasFailedIn(this)) { // the caller was refused, and has polled again
+            poll.blockForever();
+        }
+        if (seesEndOfPoll && poll.canDeferFailureOf(this)) {
+            throw new SerializationException("this record is read again in the next poll", error);
+        }
+        int closesBefore = closes;
+        poll.fail(this, error, () -> closes == closesBefore);
+    }
+
+    private T read(String topic, Headers headers, ByteBuffer data) {
         int from = data.arrayOffset() + data.position();
-        byte[] message = decrypt(data.array(), from, data.remaining(), topic);
+        byte[] message =
+                decryptor.decrypt(data.array(), from, data.remaining(), topic, lifecycle.waiter());
         Headers visible = decryptor.filterHeaders(topic, headers);
         Header[] given = visible.toArray();
         Supplier<String> advice = () -> decryptor.describeRemovedHeaders(topic, headers);
@@ -127,27 +178,28 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
         return value;
     }
 
-    /** Decrypts a value. A consumer that may auto-commit blocks in place of a StoppedError. */
-    private byte[] decrypt(byte[] data, int from, int length, String topic) {
+    /** Refuses an unsafe caller at a thread's first record, and returns that thread's poll. */
+    private CurrentPoll checkCaller() {
         InnerSerde.requireConfigured(decryptor, this);
-        if (isThreadChecked.get() == null) {
+        CurrentPoll poll = polls.get();
+        if (poll == null) {
             ConsumerSafety.refuseShareConsumer();
-            PlaintextGuard.requireInStreamsThread();
-            isThreadChecked.set(true);
-        }
-        try {
-            return decryptor.decrypt(data, from, length, topic, lifecycle.waiter());
-        } catch (StoppedError e) {
-            if (mayAutoCommit && Callers.isConsumer()) {
-                ConsumerSafety.blockForever(e);
+            if (refusesConsumers) {
+                ConsumerSafety.refuseConsumer();
             }
-            throw e;
+            PlaintextGuard.requireInStreamsThread();
+            poll = CurrentPoll.ofThisThread();
+            polls.set(poll);
         }
+        return poll;
     }
 
     /** Passes the cluster's ID on to the inner deserializer, if that asks for it. */
     @Override
     public void onUpdate(ClusterResource cluster) {
+        if (refusesConsumers) {
+            polls = new ThreadLocal<>(); // a consumer has taken this object, so check again
+        }
         if (inner instanceof ClusterResourceListener) {
             ((ClusterResourceListener) inner).onUpdate(cluster);
         }
@@ -159,6 +211,7 @@ public final class DecryptingDeserializer<T> implements Deserializer<T>, Cluster
      */
     @Override
     public synchronized void close() {
+        closes++;
         if (lifecycle.close() && inner != null) {
             inner.close();
         }

@@ -17,6 +17,9 @@ import org.apache.kafka.common.serialization.Serializer;
  *
  * <p>Without a key it waits for one, as Streams' error handlers might skip the record. The
  * application needs {@link PlaintextGuard}, which its bundle's properties name.
+ *
+ * <p>A plain consumer that uses its deserializer is stopped, unless the serde's properties have
+ * {@code enable.auto.commit=false} and an {@code auto.offset.reset}.
  */
 public final class EncryptingSerde<T> implements Serde<T> {
     private final EncryptingSerializer<T> serializer;

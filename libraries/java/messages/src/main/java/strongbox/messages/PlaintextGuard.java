@@ -4,6 +4,7 @@ import java.nio.ByteBuffer;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.StreamSupport;
 import org.apache.kafka.clients.consumer.ConsumerInterceptor;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
@@ -24,7 +25,8 @@ import org.apache.kafka.common.utils.Bytes;
  * too, unless {@code strongbox.keys.TOPIC = none} excludes them.
  *
  * <p>It throws {@link StoppedError}, because Kafka logs an interceptor's exception and sends the
- * record anyway. In a consumer, which reads the same property, it does nothing.
+ * record anyway. In a consumer, which reads the same property, it tells {@link
+ * DecryptingDeserializer} where each poll ends.
  */
 public final class PlaintextGuard
         implements ProducerInterceptor<Object, Object>, ConsumerInterceptor<Object, Object> {
@@ -183,7 +185,18 @@ public final class PlaintextGuard
 
     @Override
     public ConsumerRecords<Object, Object> onConsume(ConsumerRecords<Object, Object> records) {
+        CurrentPoll poll = CurrentPoll.ofThisThread();
+        poll.end();
+        // If a value follows the failed record, the deserializer blocks.
+        if (poll.hasFailed() && !hasValue(records)) {
+            poll.blockForever();
+        }
         return records;
+    }
+
+    private static boolean hasValue(ConsumerRecords<Object, Object> records) {
+        return StreamSupport.stream(records.spliterator(), false)
+                .anyMatch(record -> record.value() != null);
     }
 
     @Override

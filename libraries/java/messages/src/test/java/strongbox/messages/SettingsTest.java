@@ -124,7 +124,7 @@ class SettingsTest {
     @Test
     void readsUtf8AsEditorsSaveItAndRefusesOtherEncodings() throws Exception {
         Map<String, Object> settings = TestSettings.in(folder);
-        settings.remove("bootstrap.servers");
+        settings.keySet().removeIf(name -> !name.startsWith("strongbox."));
         settings.put("strongbox.vault.ca.file", "/home/m\u00FCller/ca.pem");
         StringBuilder lines = new StringBuilder();
         settings.forEach((name, value) -> lines.append(name + " = " + value + "\n"));

@@ -24,6 +24,7 @@ final class TestSettings {
         settings.put("strongbox.keys.orders", "vault:transit/orders");
         settings.put("strongbox.writer", "payments");
         settings.put("bootstrap.servers", "127.0.0.1:1");
+        settings.put("enable.auto.commit", "false");
         return settings;
     }
 }
