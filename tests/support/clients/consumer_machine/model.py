@@ -42,6 +42,12 @@ class Model:
         self._check_next(record)
         self.exact[record.partition()] = record.offset()
 
+    def pass_failure(self, record):
+        partition = record.partition()
+        self.passed.add((partition, record.offset()))
+        if self.exact.get(partition) == record.offset():
+            self.exact[partition] += 1
+
     def seek(self, partition, offset):
         self.move_on(partition, offset)  # a seek forwards skips on purpose
         self.last_batch = [it for it in self.last_batch if it.partition() != partition]

@@ -111,13 +111,8 @@ class Sequence:
             await self._name(chance, chance.choice(records))
 
     async def _pass_failed(self, chance):
-        for partition, record in [*self._failed.items()]:
-            del self._failed[partition]
-            is_named = await self._name(chance, record)
-            self._model.passed.add((partition, record.offset()))
-            if is_named and self._model.exact.get(partition) == record.offset():
-                self._model.exact[partition] += 1
-                self._model.at_most.pop(partition, None)
+        for record in [*self._failed.values()]:
+            await self._name(chance, record)
 
     async def _commit(self, chance):
         self._model.finish_last_batch()
@@ -351,6 +346,8 @@ class Sequence:
         except KafkaException:  # not assigned, or the group is in a rebalance
             return False
         self._model.move_on(partition, end)
+        if partition in self._failed and self._failed[partition].offset() < end:
+            self._model.pass_failure(self._failed.pop(partition))
         return True
 
     def _stop_rival(self):
