@@ -272,8 +272,8 @@ def renew(
     A client that was issued with --csr needs --csr again: --all and --due only name it.
 
     A bundle in tls_client_delivery goes to its delivery command. --due, for a timer or a pipeline,
-    renews those that expire soon, need a new CA, were not delivered, or no longer fit their ACLs.
-    It only names other due bundles. Commit ca/ and ca-trust/ afterwards, also after a failure.
+    renews those that expire soon, need a new CA, were not delivered, or belong to a new writer. It
+    only names other due bundles. Commit ca/ and ca-trust/ afterwards, also after a failure.
 
     --all and --due skip revoked clients, and refuse a record that the trust anchor does not list.
     A bundle that fails does not stop the others, and the exit code is 1.

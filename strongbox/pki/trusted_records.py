@@ -34,7 +34,10 @@ def _hash_record(identity: ClientIdentity) -> str:
         recorded.mechanism,
         recorded.delivery,
     ]
-    options += filter(None, (recorded.key, recorded.role))
+    if recorded.role:
+        options += [recorded.key, recorded.role]
+    elif recorded.key:
+        options.append(recorded.key)
     return hashlib.sha256(json.dumps([certificates, options]).encode()).hexdigest()
 
 

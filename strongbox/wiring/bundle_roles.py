@@ -9,11 +9,13 @@ from strongbox.roles.access.settings import PrincipalAcls
 
 
 def is_declared_reader(cluster: Cluster, principal: str) -> bool | None:
-    """Return whether brokers refuse a principal a producer ID; None if it is allowed nothing yet.
+    """Return whether brokers refuse a principal a producer ID; None if its ACLs do not say.
 
     :param principal: an application, a user, an operator, or a domain of people. Those share a
         bundle, so a domain is a reader only if all of them are.
     """
+    if cluster.kafka and cluster.kafka.joins:
+        return None  # brokers enforce no ACLs until the end of a takeover
     domains = cluster.kafka.all_oidc_email_domains if cluster.kafka else ()
 
     def uses_bundle(name: str) -> bool:

@@ -52,6 +52,10 @@ _CSR_STEPS = (
     f"have the owner combine the private key with {CERTIFICATE}, also after each renewal: see "
     "`strongbox help client-setup`",
 )
+_NOW_READER = (
+    "it is now a reader's bundle: librdkafka cannot write with it, and refuses "
+    "enable.idempotence=false in admin clients: see `strongbox help client-setup`"
+)
 
 
 @dataclass(frozen=True)
@@ -86,6 +90,7 @@ def write_bundle(
     new_signing_key: bool = False,
     csr: Path | None = None,
     is_brief: bool = False,
+    is_unattended: bool = False,
 ) -> Sequence[str]:
     """Issue or renew a client's bundle, deliver it if that is declared, and print what it holds.
 
@@ -94,6 +99,8 @@ def write_bundle(
     :param keyring: shared by several calls, so that each CA key is opened once.
     :param csr: the file with the CSR of a client that keeps its private key.
     :param is_brief: do not print the certificate's fields.
+    :param is_unattended: never turn a writer's bundle into a reader's. Brokers may still have the
+        former ACLs, and the application may have settings that conflict with a transactional ID.
     """
     with _wait_for_other_issuers(cluster.ca_folder):
         requested = BundleClient(name, operator, listener)
@@ -107,6 +114,9 @@ def write_bundle(
         else:
             previous = _PreviousBundle(record=None, out=out or Path(DEFAULT_OUT))
         recipient = _describe_recipient(cluster, requested, mechanism, kept=previous.mechanism)
+        had_writers_bundle = bool(previous.record and not previous.record.options.role)
+        if is_unattended and had_writers_bundle:
+            recipient = replace(recipient, is_reader=False)
         if declared:
             _require_deliverable(bundle_name, recipient, has_csr=bool(csr))
 
@@ -143,6 +153,8 @@ def write_bundle(
             key_files = partial(application.build_bundle_files, issuer, new_key=new_signing_key)
             bundle = create(previous.out, location=location, more=key_files)
 
+        if recipient.is_reader and had_writers_bundle:
+            notes.append(_NOW_READER)
         notes += list_signing_key_setup_steps(application, inventory, signing_keys)
         notes += _list_bundle_notes(
             record_problem,

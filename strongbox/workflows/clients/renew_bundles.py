@@ -62,7 +62,10 @@ def _find_reason(
     fraction: float,
     location: str | None,
 ) -> str:
-    return find_renewal_reason(item, issuer, fraction, location) or find_role_change(cluster, item)
+    reason = find_renewal_reason(item, issuer, fraction, location)
+    if reason or not item.options.role:
+        return reason
+    return find_role_change(cluster, item)
 
 
 def _separate_own_keys(
@@ -161,7 +164,7 @@ def renew_due(
                 print_line(
                     f"{name}: {reason}, but it is not in tls_client_delivery: run `{command}`"
                 )
-    _renew_each(cluster, inventory, selected, options, failures)
+    _renew_each(cluster, inventory, selected, options | {"is_unattended": True}, failures)
 
 
 def _renew_each(

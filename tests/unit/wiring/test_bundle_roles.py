@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from lab.load import read_properties
+from strongbox.pki.issued_client_certs import load_issued_cert_records
 from strongbox.pki.trusted_records import TrustedRecords
 from strongbox.workflows.clients.outdated_bundles import list_bundle_renewal_steps
 from tests.support.cli.client import LISTENERS
@@ -55,23 +56,53 @@ def test_readers_and_writers_of_encrypted_topics_count(encrypting):
         assert is_for_reader(Path("clients", name)) == expected
 
 
-def test_bundle_is_named_and_due_for_as_long_as_it_does_not_fit(site):
-    copy = ["sh", "-c", 'mkdir -p store && cp "$STRONGBOX_BUNDLE"/* store']
-    delivery = {"shop": {"command": copy, "location": "/etc/shop"}}
-    site.write(tls_client_delivery=delivery)
+def test_nobody_is_a_reader_during_a_takeover(site):
+    joins = {"brokers": {9: "old1:9292"}, "listeners": {"PLAINTEXT": 9292}}
+    joins |= {"zookeeper": "old1:2181", "protocol": "3.9"}
+    site.write(access_acls={"shop": READS}, kafka_joins=joins)
+    del site.hosts["zk1"]
+    site.client("shop")
+    assert not is_for_reader(Path("clients/shop"))
+    assert list_bundle_renewal_steps(site.cluster("cluster.py")) == []
+
+
+def test_unattended_renewal_lets_new_writers_write_and_never_stops_one(site):
+    def declare(entry, location):
+        copy = ["sh", "-c", 'mkdir -p store && cp "$STRONGBOX_BUNDLE"/* store']
+        delivery = {"shop": {"command": copy, "location": location}}
+        site.write(tls_client_delivery=delivery, access_acls={"shop": entry})
+
+    declare({}, "/etc/shop")
     site.client("shop")
     draw, seen = random.Random(1), set()
-    for _ in range(24):
-        entry = draw.choice([READS, WRITES, {}])
-        site.write(tls_client_delivery=delivery, access_acls={"shop": entry})
-        is_outdated = bool(entry) and is_for_reader(Path("store")) != (entry == READS)
+    for _ in range(48):
+        entry, location = draw.choice([READS, WRITES, {}]), draw.choice(["/etc/shop", "/opt/shop"])
+        declare(entry, location)
+        was_reader, reads = is_for_reader(Path("store")), entry == READS
+        is_outdated = bool(entry) and was_reader != reads
         assert len(list_bundle_renewal_steps(site.cluster("cluster.py"))) == is_outdated
-        if draw.random() < 0.7:
-            output = site.run("clients", "renew", "--due", *INVENTORY).output
-            assert ("1 bundle renewed" in output) == is_outdated, output
-            assert not entry or is_for_reader(Path("store")) == (entry == READS)
-            seen.add((is_outdated, entry == READS))
-    assert len(seen) == 4
+        if draw.random() < 0.3:
+            output = site.client("shop", verb="renew")
+            assert is_for_reader(Path("store")) == reads
+            assert ("is now a reader's bundle" in output) == (reads and not was_reader)
+            continue
+        has_moved = location not in Path("store/librdkafka.properties").read_text()
+        is_due = has_moved or (was_reader and entry == WRITES)
+        output = site.run("clients", "renew", "--due", *INVENTORY).output
+        assert ("1 bundle renewed" in output) == is_due, output
+        assert is_for_reader(Path("store")) == (was_reader and (reads or not is_due))
+        if entry:
+            seen.add((was_reader, reads, has_moved))
+    assert {(False, True, False), (False, True, True), (True, False, False)} <= seen
+
+
+def test_role_in_a_record_cannot_pass_for_another_option(site):
+    site.write(access_acls={"shop": READS})
+    site.client("shop")
+    file = Path("ca/payments/issued/client-shop.pem")
+    file.write_text(file.read_text().replace("role: reader", "key: reader"))
+    (record,) = load_issued_cert_records(Path("ca/payments"))
+    assert TrustedRecords.locate(Path("ca/payments"), None).find_problem(record)
 
 
 def test_suspended_bundle_and_damaged_record_get_no_advice_to_renew(site):
