@@ -31,6 +31,7 @@ PROGRAMS = PROJECT / "tests/machine/spring_boot"
 CLIENTS = ("producer", "consumer", "admin", "streams")
 OF_ONE_CLIENT = {"value.serializer": "producer", "value.deserializer": "consumer"}
 SERIALIZATION = "org.apache.kafka.common.serialization"
+GUARD_CHECK = "strongbox.messages.PlaintextGuardCheck"
 # Spring's own names after `spring.kafka.`, with Kafka's name and a value that no bundle has.
 TYPED = {
     "bootstrap-servers": ("bootstrap.servers", "127.0.0.1:1,127.0.0.1:2"),
@@ -114,6 +115,39 @@ def test_application_without_settings_gets_all_of_the_bundles(java, bundle, tmp_
                 assert found[client].get(name) == value, (client, name)
 
 
+def test_settings_from_before_the_bundle_keep_its_checks(java, bundle, tmp_path):
+    application = tmp_path / "application.properties"
+    application.write_text(
+        f"spring.config.import=file:{bundle}/client-messages-spring.properties\n"
+        "spring.kafka.properties.ssl.endpoint.identification.algorithm=\n"
+        "spring.kafka.properties.metric.reporters=a.Own,b.Own\n"
+    )
+    for found in start_applications(java, [application])[application].values():
+        assert found["ssl.endpoint.identification.algorithm"] == "https"
+        assert found["metric.reporters"] == f"a.Own,b.Own,{GUARD_CHECK}"
+
+
+def test_settings_in_a_profile_and_the_environment_take_effect(java, bundle, tmp_path, monkeypatch):
+    application = tmp_path / "application.properties"
+    application.write_text(f"spring.config.import=file:{bundle}/client-messages-spring.properties")
+    application.with_stem("application-own").write_text(
+        f"spring.kafka.producer.value-serializer={SERIALIZATION}.LongSerializer\n"
+        "spring.kafka.properties.enable.idempotence=false\n"
+    )
+    for name, value in {
+        "PROFILES_ACTIVE": "own",
+        "KAFKA_BOOTSTRAP_SERVERS": "127.0.0.1:1",
+        "KAFKA_PROPERTIES_LINGER_MS": "77",
+        "KAFKA_CONSUMER_VALUE_DESERIALIZER": f"{SERIALIZATION}.LongDeserializer",
+    }.items():
+        monkeypatch.setenv(f"SPRING_{name}", value)
+    found = start_applications(java, [application])[application]
+    names = ("value.serializer", "enable.idempotence", "bootstrap.servers", "linger.ms")
+    expected = [f"{SERIALIZATION}.LongSerializer", "false", "127.0.0.1:1", "77"]
+    assert [found["producer"][name] for name in names] == expected
+    assert found["consumer"]["value.deserializer"] == f"{SERIALIZATION}.LongDeserializer"
+
+
 def list_forms(names):
     """Yield the clients and settings of each way to write Kafka's properties *names*."""
     for clients in (CLIENTS, *zip(CLIENTS, strict=True)):
@@ -170,13 +204,15 @@ def test_each_setting_takes_effect_or_is_reported(java, bundle, tmp_path):
         for name, (kafka_name, value) in own.items():
             users = [it for it in clients if OF_ONE_CLIENT.get(kafka_name, it) == it]
             if users and (users, kafka_name) != (["streams"], "bootstrap.servers"):
-                effects = {found[it][kafka_name] == value.removeprefix("file:") for it in users}
+                used = [found[it][kafka_name].removesuffix(f",{GUARD_CHECK}") for it in users]
+                effects = {it == value.removeprefix("file:") for it in used}
                 assert all(effects) != (name in overridden), (name, path.read_text())
         reported |= overridden.keys()
     # Apart from these, only names in brackets and other spellings of the same are overridden.
     assert {name for name in reported if not re.search(r"[\[A-Z_]|bootstrap\.", name)} == {
         "spring.kafka.bootstrap-servers",
         "spring.kafka.properties.acks",
+        "spring.kafka.properties.ssl.endpoint.identification.algorithm",
         "spring.kafka.properties.value.serializer",
         "spring.kafka.properties.value.deserializer",
         *(f"spring.kafka.{name}" for name in TYPED if name.startswith("ssl.")),

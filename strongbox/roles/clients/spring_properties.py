@@ -17,6 +17,10 @@ from strongbox.roles.clients.standalone.client_properties import SPRING_VALUES
 _COMMON = "spring.kafka.properties"
 # Spring has no second name for these. The first is a list, and the second has no dot.
 _ONLY_NAME = {"bootstrap.servers": "spring.kafka.bootstrap-servers", "acks": f"{_COMMON}.acks"}
+# Old configurations often turn this off, which nobody would notice. So the bundle's value wins.
+_HOSTNAME_VERIFICATION = "ssl.endpoint.identification.algorithm"
+# The last item of this list keeps a producer from losing its guard, so it follows any others.
+_REPORTERS = "metric.reporters"
 # Spring's own defaults for these replace the common properties.
 _CLIENT_PROPERTIES = {
     "value.serializer": "spring.kafka.producer.properties",
@@ -44,18 +48,23 @@ def to_spring_properties(settings: Mapping[str, str]) -> dict[str, str]:
 def _convert_property(name: str, value: str) -> dict[str, str]:
     if name in _ONLY_NAME:
         return {_ONLY_NAME[name]: value}
+    if name == _HOSTNAME_VERIFICATION:
+        return {f"{_COMMON}.{name}": value}
     if "${" in value:
         # Spring expands ${NAME}, so this '$' is written as a placeholder with the default '$'.
         # Within another placeholder, Spring Boot before 3.4 would expand the result again.
         return {f"{_COMMON}.{name}": value.replace("${", "${:$}{")}
-    entries = {}
+    entries, appended = {}, ""
+    if name == _REPORTERS:
+        value, _, guard_check = value.rpartition(",")
+        appended = f",{guard_check}"
     if _SPECIAL_CHARACTER.search(value):
         entries[SPRING_VALUES + name] = value
         value = f"${{{SPRING_VALUES}{name}}}"
     bundle_name, application_names = _choose_names(name)
     for application_name in reversed(application_names):
         value = f"${{{application_name}:{value}}}"
-    return entries | {bundle_name: value}
+    return entries | {bundle_name: value + appended}
 
 
 def _choose_names(name: str) -> tuple[str, list[str]]:

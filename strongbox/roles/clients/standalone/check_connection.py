@@ -66,7 +66,10 @@ from strongbox.roles.clients.standalone.oauth import (
 )
 from strongbox.roles.clients.standalone.own_key import CERTIFICATE, suggest_combining
 from strongbox.roles.clients.standalone.reader_bundle import is_reader_config
-from strongbox.roles.clients.standalone.spring_overrides import find_overridden_settings
+from strongbox.roles.clients.standalone.spring_overrides import (
+    find_overridden_settings,
+    find_unsafe_settings,
+)
 from strongbox.roles.clients.standalone.token_claims import (
     check_broker_accepts_token,
     check_client_accepts_token,
@@ -765,7 +768,7 @@ def run_and_print_check(what: str, look: Callable[[], Found], remedy: str = "") 
 
 def _follow_spring_import(path: Path) -> tuple[Path, bool]:
     """Return the file to check: *path*, or the one with Kafka's settings that it imports. Also
-    return whether all settings in *path* take effect.
+    return whether all settings in *path* take effect and are safe.
     """
     try:
         data = path.read_bytes()
@@ -774,17 +777,20 @@ def _follow_spring_import(path: Path) -> tuple[Path, bool]:
     imported = find_spring_import(path, data)
     if not imported:
         return path, True
-    overridden = {}
+    overridden, unsafe = {}, {}
     with suppress(OSError, ValueError):  # likewise
         bundle = parse_java_properties(imported.read_bytes().decode("latin-1"))
         overridden = find_overridden_settings(path, data, bundle)
+        unsafe = find_unsafe_settings(path, data, bundle)
     print(f"note  {path} imports {imported}: only that file is checked")
     names = [name for name in list_own_connection_settings(path, data) if name not in overridden]
     if names:
         print(f"      these settings may change how the client connects: {', '.join(names)}")
     for name, (kafka_name, remedy) in overridden.items():
         print(f"FAIL  {name}: it is overridden by the bundle's {kafka_name}\n      {remedy}")
-    return imported, not overridden
+    for name in sorted(unsafe.keys() - overridden.keys()):
+        print(f"FAIL  {name}: {unsafe[name]}\n      remove it, so that the bundle's applies")
+    return imported, not (overridden or unsafe)
 
 
 def _parse_arguments() -> argparse.Namespace:
@@ -910,7 +916,7 @@ def main() -> int:
     # Names from files may have characters that the terminal cannot encode.
     cast(TextIOWrapper, sys.stdout).reconfigure(errors="backslashreplace")
     given = args.properties or _find_properties_beside_script()
-    path, is_all_effective = _follow_spring_import(given)
+    path, is_application_sound = _follow_spring_import(given)
 
     # Without settings and credentials, nothing else can be checked.
     client = run_and_print_check(str(path), partial(load_client_config, path))
@@ -931,7 +937,7 @@ def main() -> int:
         passed.append(_check_acls(send, principal, args.topic, args.group))
         if args.topic:
             passed.append(_check_bundle_lets_writer_write(send, path, settings, args.topic))
-    return 0 if is_all_effective and all(passed) else 1
+    return 0 if is_application_sound and all(passed) else 1
 
 
 if __name__ == "__main__":

@@ -33,7 +33,9 @@ _SPRING, _SPRING_SERVERS = "spring.kafka.properties", "spring.kafka.bootstrap-se
 #: The prefix under which a bundle's file for Spring has values that cannot be in a placeholder.
 SPRING_VALUES = "strongbox.bundle."
 _SPRING_PREFIX = re.compile(r"^spring\.kafka\.(?:properties\.|\w+\.properties\.(?=value\.))")
-_SPRING_PLACEHOLDER = re.compile(r"\$\{((?:spring\.kafka|strongbox\.bundle)\.[^:]+)(?::(.*))?\}")
+_SPRING_PLACEHOLDER = re.compile(
+    r"\$\{((?:spring\.kafka|strongbox\.bundle)\.[^:]+)(?::(.*))?\}(,[\w.]+)?"
+)
 _MARK = "\xef\xbb\xbf"  # UTF-8's byte-order mark in Latin-1
 # A JAAS token: whitespace or a comment, a quoted or bare word, a number, or punctuation.
 _TOKEN = re.compile(
@@ -145,7 +147,7 @@ def convert_spring_properties(spring: Mapping[str, str]) -> dict[str, str]:
 def _resolve_placeholder(value: str, spring: Mapping[str, str]) -> str:
     unused = dict(spring)  # a circular reference must end
     while found := _SPRING_PLACEHOLDER.fullmatch(value):
-        value = unused.pop(found[1], found[2] or "")
+        value = unused.pop(found[1], found[2] or "") + (found[3] or "")
     return value
 
 

@@ -1,4 +1,4 @@
-"""Finds the settings of a Spring Boot application that its bundle overrides.
+"""Finds the settings of a Spring Boot application that its bundle overrides, or the reverse.
 
 Runs on applications' machines too, see `engine.bundler`: Python's standard library only.
 """
@@ -33,6 +33,45 @@ _WEAKER_NAMES = {
         for client, role in (("producer", "serializer"), ("consumer", "deserializer"))
     },
 }
+_OF_ANY_CLIENT = r"spring\.kafka\.(?:\w+\.)?(?:properties\.)?"
+# Patterns of a name and of its value, with the effect.
+_UNSAFE = (
+    (_OF_ANY_CLIENT + r"security\.protocol", "(?i)(?:sasl_)?plaintext", "it turns TLS off"),
+    (
+        _OF_ANY_CLIENT + r"ssl\.endpoint\.identification\.algorithm",
+        "",
+        "it turns hostname verification off",
+    ),
+)
+# An application's own class may decrypt, and one that reads bytes may call Decryptor.
+_NOT_DECRYPTING = (
+    r"spring\.kafka\.consumer\.(?:properties\.value\.|value)deserializer",
+    r"(?:org\.apache\.kafka|org\.springframework|io\.confluent)\.(?!.*\.Byte).*",
+    "it does not decrypt, so the application would commit records that it cannot read",
+)
+
+
+def find_unsafe_settings(path: Path, data: bytes, bundle: Mapping[str, str]) -> dict[str, str]:
+    """Return the effect of each setting that undoes one of the bundle's in every profile.
+
+    The parameters are those of `find_overridden_settings`.
+    """
+    own = {
+        name: value.strip()
+        for document in parse_spring_documents(path, data)
+        if not any(name.startswith("spring.config.activate") for name in document)
+        for name, value in document.items()
+    }
+    decrypting = convert_spring_properties(bundle).get("value.deserializer")
+    rules = [*_UNSAFE]
+    if decrypting and not any(decrypting in value for value in own.values()):
+        rules.append(_NOT_DECRYPTING)
+    return {
+        name: effect
+        for name, value in own.items()
+        for name_pattern, value_pattern, effect in rules
+        if re.fullmatch(name_pattern, _flatten_name(name)) and re.fullmatch(value_pattern, value)
+    }
 
 
 def find_overridden_settings(
@@ -46,7 +85,11 @@ def find_overridden_settings(
     values, overridden = convert_spring_properties(bundle), {}
     documents = parse_spring_documents(path, data)
     imports = [at for at, document in enumerate(documents) if _has_import(document)]
-    hidden = {_split_name(name): _to_kafka_name(name) for name in bundle}
+    hidden = {_split_name(name) for name in bundle}
+    # Without a placeholder for them, an entry wins over its other spellings too.
+    literal = {
+        _flatten_name(name) for name, value in bundle.items() if not value.startswith("${spring.")
+    }
     weaker = {_flatten_name(name): target for name, target in _WEAKER_NAMES.items()}
     separator = "---" if is_yaml(path) else "#---"
     move = f"move it to the end of the file, below a new line '{separator}'"
@@ -54,11 +97,12 @@ def find_overridden_settings(
         # A later document wins over an earlier one, and over what that imports.
         is_below_import = at > max(imports, default=len(documents))
         for name, value in document.items():
+            is_hidden = _split_name(name) in hidden or _flatten_name(name) in literal
             if _flatten_name(name) in weaker:
                 kafka_name, stronger = weaker[_flatten_name(name)]
                 fix = f"rename it to {stronger}" + (f" and {move}" if stronger == _SERVERS else "")
-            elif _split_name(name) in hidden and not is_below_import:
-                kafka_name, fix = hidden[_split_name(name)], move
+            elif is_hidden and not is_below_import:
+                kafka_name, fix = _to_kafka_name(name), move
             else:
                 continue
             if kafka_name in values and not _is_same_value(value, values[kafka_name]):
@@ -81,7 +125,8 @@ def _flatten_name(name: str) -> str:
 
 
 def _to_kafka_name(name: str) -> str:
-    return "bootstrap.servers" if name == _SERVERS else _flatten_name(name).split("properties.")[-1]
+    flat = _flatten_name(name)
+    return "bootstrap.servers" if flat == _flatten_name(_SERVERS) else flat.split("properties.")[-1]
 
 
 def _is_same_value(own: str, of_bundle: str) -> bool:

@@ -16,10 +16,16 @@ BUNDLE = {
     "bootstrap.servers": "127.0.0.1:1,127.0.0.1:2",
     "security.protocol": "SSL",
     "ssl.truststore.type": "PEM",
+    "ssl.endpoint.identification.algorithm": "https",
     "acks": "all",
     "linger.ms": "5",
     "value.deserializer": "strongbox.messages.DecryptingDeserializer",
 }
+HOSTNAME = "ssl.endpoint.identification.algorithm"
+DESERIALIZER = "spring.kafka.consumer.value-deserializer"
+OF_KAFKA = "org.apache.kafka.common.serialization"
+WRAPPER = f"{DESERIALIZER}=org.springframework.kafka.support.serializer.ErrorHandlingDeserializer"
+DELEGATE = "spring.kafka.consumer.properties.spring.deserializer.value.delegate.class"
 IMPORTS = {
     "properties": "spring.config.import=file:client-spring.properties\n",
     "yml": "spring.config.import: file:client-spring.properties\n",
@@ -63,6 +69,8 @@ def check(tmp_path, monkeypatch, capsys):
             "value.deserializer",
             "rename it to spring.kafka.consumer.value-deserializer",
         ),
+        ("properties", f"spring.kafka.properties.{HOSTNAME}=", HOSTNAME, "remove it"),
+        ("yml", f"spring.kafka.properties:\n  '[{HOSTNAME}]': ''", HOSTNAME, "remove it"),
         ("yml", "spring.kafka:\n  bootstrap-servers:\n  - canary:1", "bootstrap.servers", "'---'"),
         ("yml", "spring:\n  # a: b\n  kafka.properties:\n    acks: canary # c", "acks", "'---'"),
         ("yml", "spring.kafka.properties:\n  '[linger.ms]': canary", "linger.ms", "'---'"),
@@ -86,8 +94,32 @@ def test_overridden_setting_fails_with_its_fix(check, suffix, text, name, fix):
         ("yml", "spring.kafka.bootstrap-servers: ['127.0.0.1:2', '127.0.0.1:1']"),
         ("yml", "spring.kafka:\n  properties:\n    a: b\n  producer:\n    acks: 1"),
         ("yml", "---\nspring.kafka.properties.acks: 1"),
+        ("properties", f"{WRAPPER}\n{DELEGATE}={BUNDLE['value.deserializer']}"),
+        ("properties", f"{DESERIALIZER}={OF_KAFKA}.ByteArrayDeserializer"),
+        ("properties", "spring.kafka.security.protocol=${PROTOCOL:PLAINTEXT}"),
+        (
+            "yml",
+            "---\nspring.config.activate.on-profile: a\nspring.kafka.security.protocol: PLAINTEXT",
+        ),
     ],
 )
 def test_setting_that_takes_effect_or_repeats_the_bundles_passes(check, suffix, text):
     code, output = check(suffix, text)
     assert code == 0 and "FAIL" not in output, output
+
+
+@pytest.mark.parametrize(
+    ("suffix", "text", "effect"),
+    [
+        ("properties", "spring.kafka.security.protocol=PLAINTEXT", "turns TLS off"),
+        ("yml", "spring.kafka.admin.properties:\n  security.protocol: sasl_plaintext", "TLS off"),
+        ("properties", f"spring.kafka.producer.properties.{HOSTNAME}=", "hostname verification"),
+        ("yml", f"---\nspring.kafka.properties:\n  {HOSTNAME}:", "hostname verification"),
+        ("properties", f"{DESERIALIZER}={OF_KAFKA}.StringDeserializer", "does not decrypt"),
+        ("yml", f"spring.kafka.consumer.valueDeserializer: {OF_KAFKA}.Long", "does not decrypt"),
+        ("properties", f"{WRAPPER}\n{DELEGATE}={OF_KAFKA}.StringDeserializer", "does not decrypt"),
+    ],
+)
+def test_setting_that_takes_effect_and_undoes_the_bundle_fails(check, suffix, text, effect):
+    code, output = check(suffix, text)
+    assert code == 1 and effect in output and output.count("FAIL") == 1, output

@@ -221,6 +221,9 @@ def test_java_properties_configure_the_encrypting_and_decrypting_serdes(site):
     spring = site.bundle("billing", "client-messages-spring.properties").read_text()
     assert "import=file:/etc/billing/client-messages-spring.properties:" in spring.splitlines()[0]
     assert parse_client_properties(spring.encode()) == parse_client_properties(decrypts.encode())
+    spring = site.bundle("payments", "client-messages-spring.properties").read_text()
+    assert parse_client_properties(spring.encode()) == parse_client_properties(encrypts.encode())
+    assert "JmxReporter}," in spring
     assert "enable.auto.commit=false\nauto.offset.reset=earliest\n" in decrypts
     for text in (encrypts, decrypts):
         assert "interceptor.classes=strongbox.messages.PlaintextGuard\n" in text
