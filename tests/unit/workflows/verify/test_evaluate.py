@@ -142,8 +142,9 @@ def test_role_checks_do_not_pass_on_missing_or_empty_host_data(tmp_path, monkeyp
         for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
     ]
     assert {item.check for item in answers} == {item.check for item in ROLE_CHECKS}
-    # The forwarder's certificate and the reports are on this machine, and were really examined.
-    assert passed(answers) <= {"audit.identity", "reports.valid"}
+    # The forwarder's certificate, the recipients and the reports are on this machine, and were
+    # really examined.
+    assert passed(answers) <= {"audit.identity", "messages.recipients", "reports.valid"}
 
 
 @pytest.mark.parametrize(
