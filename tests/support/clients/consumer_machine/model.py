@@ -18,7 +18,6 @@ class Model:
         self.exact = {}  # where a partition must continue, unless a repetition is allowed
         self.at_most = {}  # where a seek has led, until the next record or rebalance
         self.last_batch, self.earlier_batch = [], []
-        self.started = set()  # the partitions that have had a record since their assignment
         self.paused = set()
         self.passed = set()  # records that failed, and need not come again after a rebalance
 
@@ -57,7 +56,6 @@ class Model:
         for partition in partitions:
             self.exact.pop(partition, None)
             self.at_most.pop(partition, None)
-            self.started.discard(partition)
 
     def check_committed(self, offsets):
         for item in offsets:
@@ -80,4 +78,3 @@ class Model:
             expected = find_next(expected + 1)
         assert offset == expected, f"{where}, not at {expected}"
         assert partition not in self.paused, f"{where}, although it is paused"
-        self.started.add(partition)

@@ -65,6 +65,10 @@ class Sequence:
             self._cancel_poll: 4 * self._is_async, self._close: 1, self._kill: 0.5,
         }  # fmt: skip
         steps = self._chance.choices([*weights], [*weights.values()], k=STEPS)
+        # Without offsets, librdkafka looks up the first one, and a late answer can undo a seek.
+        self._cluster.set_committed(
+            self._group, [TopicPartition(TOPIC, it, 0) for it in PARTITIONS]
+        )
         try:
             await self._start()
             for step in steps:
@@ -123,8 +127,6 @@ class Sequence:
         partition = chance.choice(PARTITIONS) if partition is None else partition
         distance = chance.choice([-9, -3, 0, 0, 0, 2])
         offset = min(max(self._model.moved_on[partition] + distance, 0), 40)
-        if partition not in self._model.started:
-            return  # librdkafka's pending lookup of the first offset can undo a seek
         self.history.append((partition, offset))
         self._failed.pop(partition, None)
         try:
@@ -155,6 +157,7 @@ class Sequence:
             self._model.last_batch, self._failed = [], {}
             self._model.lose_positions()
             await self._call("unsubscribe")
+            await self._poll_until(is_assigned=False)
             await self._subscribe()
         elif self._end_rival:
             self._stop_rival()
@@ -203,8 +206,7 @@ class Sequence:
         with suppress(InjectedError, KafkaException):
             await self._call("close")
         self._group = str(uuid4())
-        if offsets:
-            self._cluster.set_committed(self._group, offsets)
+        self._cluster.set_committed(self._group, offsets)
         await self._start()
 
     async def _read_the_rest(self):
@@ -241,14 +243,13 @@ class Sequence:
             await self._call("assign", list_partitions())
         else:
             await self._subscribe()
-            await self._poll_until_assigned()
 
-    async def _poll_until_assigned(self):
+    async def _poll_until(self, is_assigned):
         for _ in range(MAX_POLLS):
-            if await self._call("assignment"):
+            if bool(await self._call("assignment")) == is_assigned:
                 return
             await self._read(self._call("poll", 0.05))
-        raise AssertionError("no partition was assigned")
+        raise AssertionError("the assignment has not changed")
 
     def _build_config(self):
         waits = {"fetch.wait.max.ms": 20, "retry.backoff.ms": 5, "fetch.error.backoff.ms": 5}
@@ -257,6 +258,8 @@ class Sequence:
     async def _subscribe(self):
         on_assign, on_revoke = map(self._as_callback, (self._take, self._give_up))
         await self._call("subscribe", [TOPIC], on_assign=on_assign, on_revoke=on_revoke)
+        # librdkafka aborts the process if it is closed while it postpones a subscription.
+        await self._poll_until(is_assigned=True)
 
     async def _take(self, _, items):
         self.history.append(("assigned", [item.partition for item in items]))
