@@ -3,11 +3,15 @@ package strongbox.lab;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import org.apache.kafka.common.config.AbstractConfig;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.connect.connector.Task;
+import org.apache.kafka.connect.data.Schema;
+import org.apache.kafka.connect.data.SchemaAndValue;
 import org.apache.kafka.connect.sink.SinkConnector;
 import org.apache.kafka.connect.sink.SinkRecord;
 import org.apache.kafka.connect.sink.SinkTask;
+import org.apache.kafka.connect.storage.Converter;
 
 /** A sink whose exceptions quote each message, or else the property `fail.with`. */
 public class Quotes extends SinkConnector {
@@ -67,6 +71,31 @@ public class Quotes extends SinkConnector {
     @Override
     public String version() {
         return "1";
+    }
+
+    /** Passes values to the converter that `delegate` names, as some of Debezium's do. */
+    public static class Wrapper implements Converter {
+        private Converter delegate;
+
+        @Override
+        public void configure(Map<String, ?> settings, boolean isKey) {
+            var definition =
+                    new ConfigDef()
+                            .define("delegate", ConfigDef.Type.CLASS, ConfigDef.Importance.HIGH, "");
+            var config = new AbstractConfig(definition, settings, false);
+            delegate = config.getConfiguredInstance("delegate", Converter.class);
+            delegate.configure(config.originalsWithPrefix("delegate."), isKey);
+        }
+
+        @Override
+        public byte[] fromConnectData(String topic, Schema schema, Object value) {
+            return delegate.fromConnectData(topic, schema, value);
+        }
+
+        @Override
+        public SchemaAndValue toConnectData(String topic, byte[] value) {
+            return delegate.toConnectData(topic, value);
+        }
     }
 
     public static class Fails extends SinkTask {

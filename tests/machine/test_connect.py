@@ -619,8 +619,21 @@ def test_dead_letter_of_an_encrypted_connector_has_classes_and_frames_but_no_tex
     assert all(part in headers["__connect.errors.exception.stacktrace"].decode() for part in parts)
 
 
+def test_status_has_no_text_if_another_converter_wraps_the_encrypting_one(
+    sink: QuotingSink, broker: Broker
+) -> None:
+    wrapped = {
+        name.replace("value.converter", "value.converter.delegate"): value
+        for name, value in sink.encryption.items()
+    }
+    sink.encryption = wrapped | {"value.converter": f"{QUOTES}$Wrapper"}
+    sink.start({})
+    assert "Caused by: java.lang.NumberFormatException" in sink.await_trace()
+    assert sink.message not in str(read_records(broker, "workers-payments-status"))
+
+
 def test_status_of_an_unencrypted_connector_keeps_its_text(sink: QuotingSink) -> None:
-    sink.start({}, encrypted=False)
+    sink.start({"connection.host": "db.strongbox.example"}, encrypted=False)
     assert f"cannot store {sink.message}" in sink.await_trace()
 
 

@@ -32,8 +32,11 @@ import org.apache.kafka.common.header.internals.RecordHeaders;
 public final class ErrorFilter
         implements ProducerInterceptor<Object, Object>, ConsumerInterceptor<Object, Object> {
     private static final ObjectMapper JSON = new ObjectMapper();
-    /** The encrypting converter does not start without such a property. */
-    private static final String ENCRYPTION_PREFIX = "value.converter.strongbox.";
+    /**
+     * The name of one of the library's settings in a connector's JSON. It can have any prefix, as
+     * another converter or the plugin itself may call the library.
+     */
+    private static final Pattern LIBRARY_SETTING = Pattern.compile("[\".]strongbox\\.[^\"]*+\":");
     private static final String CONFIG_KEY_PREFIX = "connector-";
     private static final Pattern STATUS_KEY =
             Pattern.compile("(?s)status-connector-(.*)|status-task-(.*)-\\d+");
@@ -54,8 +57,8 @@ public final class ErrorFilter
     public void configure(Map<String, ?> configs) {
         configTopic = configs.get("config.storage.topic");
         statusTopic = configs.get("status.storage.topic");
-        encryptsByDefault =
-                configs.keySet().stream().anyMatch(name -> name.startsWith(ENCRYPTION_PREFIX));
+        // Without a prefix, such a name belongs to strongbox's classes in the worker.
+        encryptsByDefault = configs.keySet().stream().anyMatch(name -> name.contains(".strongbox."));
         if (statusTopic != null && traces == null) {
             traces = new StackTraces((String) configs.get("plugin.path"));
         }
@@ -69,7 +72,7 @@ public final class ErrorFilter
                     && key.startsWith(CONFIG_KEY_PREFIX)
                     && record.value() instanceof byte[] config) {
                 boolean isEncrypted =
-                        encryptsByDefault || new String(config, UTF_8).contains(ENCRYPTION_PREFIX);
+                        encryptsByDefault || LIBRARY_SETTING.matcher(new String(config, UTF_8)).find();
                 String connector = key.substring(CONFIG_KEY_PREFIX.length());
                 IS_ENCRYPTED.merge(connector, isEncrypted, Boolean::logicalOr);
             }
