@@ -37,7 +37,8 @@ EVENTS = {
     "class", "object", "serde", "auto-commit", "commitSync", "commitAsync",
     "commitSync with offsets", "commitAsync with offsets", "commit at revocation", "seek", "pause",
     "exception in a batch", "skip a refused record", "inner exception", "inner error", "wakeup",
-    "interrupt in an outage", "commit after an error", "close", "kill",
+    "interrupt in an outage", "commit after an error", "ignore errors", "blocked poll", "close",
+    "kill",
 }  # fmt: skip
 
 

@@ -287,6 +287,7 @@ final class Sequence implements Runnable {
         private final Deque<ConsumerRecord<byte[], String>> received = new ArrayDeque<>();
         private boolean mayCommit = true;
         private boolean hasMetError;
+        private boolean ignoresErrors;
 
         Member(KafkaConsumer<byte[], String> consumer, boolean hasGuard, boolean autoCommits) {
             this.consumer = consumer;
@@ -341,7 +342,7 @@ final class Sequence implements Runnable {
                 kill();
             } else if (failure instanceof RecordDeserializationException unreadable) {
                 handle(unreadable);
-            } else if (failure instanceof Error) {
+            } else if (failure instanceof Error && !ignoresErrors) {
                 handleError();
             }
         }
@@ -372,11 +373,27 @@ final class Sequence implements Runnable {
             if (!hasGuard || autoCommits) {
                 mayCommit = false;
                 close();
-            } else if (chance(50)) {
+            } else if (chance(45)) {
+                pollDespiteErrors();
+            } else if (chance(80)) {
                 note("commit after an error"); // as in a finally block
                 commit();
                 close();
             }
+        }
+
+        /** A loop that catches Throwable. Each poll goes on with a later record of the fetch. */
+        private void pollDespiteErrors() {
+            note("ignore errors");
+            ignoresErrors = true;
+            for (int count = 0; count <= Sequences.RECORDS && received.isEmpty(); count++) {
+                poll();
+                if (!members.contains(this)) {
+                    return;
+                }
+            }
+            commit();
+            close();
         }
 
         /** The application throws in the middle of a batch. */
