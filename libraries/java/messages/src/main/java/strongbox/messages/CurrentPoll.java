@@ -69,7 +69,10 @@ final class CurrentPoll {
         return hasFailed() && failures.stream().anyMatch(it -> it.deserializer == deserializer);
     }
 
-    /** Reports the failure and never returns, as the application has ignored an Error before. */
+    /**
+     * Reports the failure and never returns. To throw would lose the record, also at an interrupt:
+     * this poll may have moved the position past it, which a commit at revocation then stores.
+     */
     void blockForever() {
         String message =
                 failures.get(0).error

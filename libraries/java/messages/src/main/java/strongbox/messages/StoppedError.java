@@ -6,7 +6,8 @@ package strongbox.messages;
  * is missing. {@link PlaintextGuard} throws it in place of sending plaintext.
  *
  * <p>It is an Error, as handlers that skip bad records on an exception would skip good ones.
- * Afterwards, close the consumer. Another poll blocks, as it would skip the record. The next consumer reads what was not committed.
+ * Afterwards, close the consumer: another poll in this thread blocks, as it would skip the record.
+ * The next consumer reads what was not committed.
  */
 public final class StoppedError extends Error {
     StoppedError(String message) {
