@@ -80,7 +80,11 @@ class Awaiting:
         return self
 
     def __exit__(self, *exception: Any) -> None:
-        self._loop.run_until_complete(self._consumer.__aexit__(*exception))
+        async def leave() -> None:
+            self._consumer._batch_reader = asyncio.current_task()  # as if one task made all calls
+            await self._consumer.__aexit__(*exception)
+
+        self._loop.run_until_complete(leave())
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._consumer, name)
@@ -274,6 +278,59 @@ def test_with_block_stores_only_a_batch_whose_loop_has_ended(
     topic.send(b"a", b"b", b"c")
     with start() as consumer:
         work(consumer)
+    assert topic.committed() == committed
+
+
+def test_commit_in_a_loop_covers_only_the_records_so_far(topic: Topic, start: Any) -> None:
+    topic.send(b"a", b"b", b"c")
+    consumer = start({"enable.auto.commit": False})
+    for number, _ in enumerate(consumer.consume(3, 30), 1):
+        consumer.commit(asynchronous=False)
+        assert topic.committed() == number
+
+
+def test_records_that_a_failed_loop_has_not_reached_are_returned_again(
+    topic: Topic, start: Any
+) -> None:
+    topic.send(b"a", b"b", b"c", b"d")
+    consumer = start()
+    with suppress(ConnectionError):
+        for record in consumer.consume(4, 30):
+            if record.value() == b"b":
+                raise ConnectionError
+    assert _values(consumer.consume(2, 30)) == [b"c", b"d"]
+    consumer.close()
+    assert topic.committed() == 2
+
+
+def test_with_block_stores_no_batch_of_another_thread(topic: Topic, reader: Decryptor) -> None:
+    topic.send(b"a", b"b")
+    with DecryptingConsumer(topic.config, reader) as consumer, ThreadPoolExecutor() as threads:
+        consumer.assign([TopicPartition("orders", 0)])
+        assert threads.submit(lambda: _values(consumer.consume(2, 30))).result() == [b"a", b"b"]
+    assert topic.committed() == 0
+
+
+@pytest.mark.parametrize(("ending", "committed"), [("worker", 0), ("own", 0), ("finished", 2)])
+def test_async_with_block_stores_no_batch_whose_work_was_cancelled(
+    topic: Topic, reader: Decryptor, ending: str, committed: int
+) -> None:
+    async def work(consumer: Any) -> None:
+        handlers = [asyncio.sleep(0) for _ in await consumer.consume(2, 30)]
+        if ending != "finished":
+            asyncio.current_task().cancel()
+        await asyncio.gather(*handlers)
+
+    async def read() -> None:
+        async with await AsyncDecryptingConsumer(topic.config, reader) as consumer:
+            await consumer.assign([TopicPartition("orders", 0)])
+            with suppress(asyncio.CancelledError):
+                await (
+                    asyncio.create_task(work(consumer)) if ending == "worker" else work(consumer)
+                )
+
+    topic.send(b"a", b"b")
+    asyncio.run(read())
     assert topic.committed() == committed
 
 

@@ -54,6 +54,7 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
         self._consumer = self._delivery  # type: ignore[assignment]  # for the inherited methods
         self._reading = asyncio.Lock()  # another task must not pass a record that waits for its key
         self._calling = asyncio.Lock()  # for `Delivery`; free during that wait
+        self._batch_reader: asyncio.Task[Any] | None = None
         self._running_call: int | None = None
         self._fetching: asyncio.Future[bool] | None = None
 
@@ -65,6 +66,7 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
 
     async def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Any]:
         """Return up to *num_messages* records; see `DecryptingConsumer.consume`."""
+        self._batch_reader = asyncio.current_task()
         records = await self._read(num_messages, _FILL_TIME if timeout < 0 else timeout)
         while timeout < 0 and num_messages and not records:
             records = await self._read(num_messages, _FILL_TIME)
@@ -76,8 +78,11 @@ class AsyncDecryptingConsumer(AsyncDeserializingConsumer):
         await asyncio.shield(super().close())
 
     async def __aexit__(self, error_type: object = None, *_: object) -> None:
+        # A normal end says nothing about the work of another task, or of one that was cancelled.
+        task = asyncio.current_task()
+        is_own_work = task is not None and task is self._batch_reader and not task.cancelling()
         try:
-            if error_type is None and not self._closed:
+            if error_type is None and is_own_work and not self._closed:
                 await self._call(self._delivery.finish_exhausted_batch)
         finally:
             await self.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from threading import RLock
+from threading import RLock, Thread, current_thread
 from typing import Any, Self
 
 import confluent_kafka
@@ -30,9 +30,10 @@ class DecryptingConsumer:
                 if (record := consumer.poll(1)) is not None:
                     print(record.value())
 
-    A record's offset is stored only when the application polls again, commits or stores it, or
-    leaves the ``with`` block normally after a loop over its whole batch. A record that fails is
-    read again, until the application passes it with ``store_offsets(error.kafka_message)``.
+    A record's offset is stored only after the application's loop has reached it, when the
+    application polls again, commits, or ends the loop over a batch and then the ``with`` block.
+    A record that fails is read again, until the application passes it with
+    ``store_offsets(error.kafka_message)``.
 
     :param config: as for ``DeserializingConsumer``, without ``value.deserializer``. The default of
         ``auto.offset.reset`` is ``earliest``. With ``enable.auto.offset.store=false``, the
@@ -64,6 +65,7 @@ class DecryptingConsumer:
         self._delivery = Delivery(client, self, not stores_offsets_itself({**config, **options}))
         self._reading = RLock()  # another thread must not pass a record that waits for its key
         self._calling = RLock()  # for `Delivery`; free during that wait
+        self._batch_reader: Thread | None = None
 
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
@@ -89,6 +91,7 @@ class DecryptingConsumer:
 
         The list ends before a record that fails, and the next call raises as `poll` does.
         """
+        self._batch_reader = current_thread()
         records = self._read(num_messages, timeout)
         self._delivery.is_returning = False
         return records
@@ -104,7 +107,8 @@ class DecryptingConsumer:
 
     def __exit__(self, error_type: object, *_: object) -> None:
         try:
-            if error_type is None:
+            # A normal end says nothing about the work of another thread.
+            if error_type is None and self._batch_reader is current_thread():
                 self._call(self._delivery.finish_exhausted_batch)
         finally:
             self.close()

@@ -1,7 +1,7 @@
 """Keeps a confluent-kafka consumer's offsets behind the records that the application has finished.
 
-The rule: a record's offset is stored only when the application polls again, commits or stores it,
-or leaves the consumer's ``with`` block normally after a loop over its whole batch.
+The rule: a record's offset is stored only after the application's loop has reached it, when the
+application polls again, commits, or ends the loop over a batch and then the ``with`` block.
 
 librdkafka would store the offset when it fetches the record. So that storage is off, and a record
 passes through these states:
@@ -19,7 +19,7 @@ from __future__ import annotations
 import logging
 import weakref
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -30,6 +30,7 @@ from typing import Any
 from confluent_kafka import OFFSET_INVALID, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.error import ConsumeError
 
+from strongbox_messages.batch import Batch
 from strongbox_messages.errors import StoppedError
 
 #: A record, with the key and value that the application is to see.
@@ -64,17 +65,6 @@ class Poll:
         return not self.count or self.deadline - monotonic() < 0.001
 
 
-class Batch(list[Any]):
-    """The records of one poll. It knows whether the latest loop over them reached the end."""
-
-    is_exhausted = False
-
-    def __iter__(self) -> Iterator[Any]:
-        self.is_exhausted = False
-        yield from super().__iter__()
-        self.is_exhausted = True
-
-
 class Delivery:
     """Wraps a client whose ``enable.auto.offset.store`` is off, and has its other methods.
 
@@ -89,7 +79,8 @@ class Delivery:
         self._consumer = weakref.ref(consumer)  # one that is dropped must leave its group at once
         self._held: deque[Any] = deque()
         self._unfinished: list[Any] = []
-        self._batch = Batch()
+        self._batch = Batch()  # the last one with a record
+        self._has_named_since_batch = False
         # By partition: where the client continues if no record is held or unfinished, the last
         # record that failed, and the highest offset that the application stored or committed.
         self._next: dict[_Partition, int] = {}
@@ -114,11 +105,12 @@ class Delivery:
     def fetch(self, poll: Poll) -> bool:
         """Finish the last poll's records, and hold more. Return false to be called again."""
         try:
-            if self.is_returning:
-                self._take_back({*map(_partition_of, self._unfinished)})
-                self.is_returning = False
             self._recover()
-            self._finish()
+            if not self.is_returning:
+                self._finish()
+            if self._unfinished and (self.is_returning or self._batch.is_abandoned):
+                self._take_back({*map(_partition_of, self._unfinished)})
+            self.is_returning = False
             if self._held and self._held[0] is self._failed.get(_partition_of(self._held[0])):
                 self._retry_later(self._held[0], poll)
             return self._fill(poll)
@@ -133,13 +125,13 @@ class Delivery:
     def deliver(self, decoded: Iterable[Decoded]) -> Batch:
         """Return the records for the application, except those rewound since `list_held`."""
         self.is_returning = True
-        self._batch = batch = Batch()
-        held = self._held
+        batch, held = Batch(), self._held
         for record, key, value in decoded:
             if not held or held[0] is not record:
                 break
             if record.error() is None:
                 self._unfinished.append(record)  # first, as a signal's handler may raise anywhere
+                self._batch, self._has_named_since_batch = batch, False
                 record.set_key(key)
                 record.set_value(value)
             batch.append(held.popleft())
@@ -159,7 +151,8 @@ class Delivery:
 
     def finish_exhausted_batch(self) -> None:
         """Finish the last poll's records if the application has looped over all, and named none."""
-        if self._batch.is_exhausted and not self._is_closing:
+        is_in_doubt = self._has_named_since_batch or self.is_returning or self._is_closing
+        if self._batch.is_exhausted and not is_in_doubt:
             self._finish()
 
     def store_offsets(self, message: Any = None, offsets: Any = None) -> None:
@@ -168,7 +161,7 @@ class Delivery:
         self._note_named(message, offsets)
 
     def commit(self, message: Any = None, offsets: Any = None, *more: Any, **options: Any) -> Any:
-        """Commit these offsets as `store_offsets` stores them, or else all returned records."""
+        """Commit these offsets as `store_offsets` stores them, or else all reached records."""
         if message is None and offsets is None and not self.is_returning:
             self._finish()
         result = self._client.commit(message, offsets, *more, **options)
@@ -178,8 +171,8 @@ class Delivery:
     def position(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
         """Return the offset of the next record that the application gets, for each partition."""
         self._recover()
-        not_returned = self._unfinished if self.is_returning else ()
-        first_held = _find_first_offsets(chain(not_returned, self._held))
+        unreached = self._unfinished if self.is_returning else self._list_unreached()
+        first_held = _find_first_offsets(chain(unreached, self._held))
         positions = []
         for item in self._client.position(partitions):
             partition = item.topic, item.partition
@@ -271,21 +264,36 @@ class Delivery:
         return True
 
     def _finish(self) -> None:
-        last_records = {(it.topic(), it.partition()): it for it in self._unfinished}
+        """Finish the records that the application has reached, up to the first that it has not."""
+        reached, unreached = self._unfinished, self._list_unreached()
+        if unreached:
+            ends = _find_first_offsets(unreached)
+            reached = [it for it in reached if it.offset() < ends.get(_partition_of(it), inf)]
+            unreached = [
+                it for it in self._unfinished if it.offset() >= ends.get(_partition_of(it), inf)
+            ]
+        last_records = {(it.topic(), it.partition()): it for it in reached}
         for partition, record in last_records.items():
             self._next[partition] = record.offset() + 1
             self._failed.pop(partition, None)  # it has succeeded since
             if self._stores_offsets:
                 _call_if_assigned(self._client.store_offsets, record)
-        self._unfinished = []
+        self._unfinished = unreached
+
+    def _list_unreached(self) -> list[Any]:
+        """Return the unfinished records that a loop over their batch has not come to."""
+        if not (unreached := self._batch.list_unreached()):
+            return []
+        identities = {*map(id, unreached)}  # the application may have sorted or changed its list
+        return [it for it in self._unfinished if id(it) in identities]
 
     def _recover(self) -> None:
         """Fetch the record again that an exception in `fetch` may have cost."""
         if not self._was_interrupted:
             return
         assignment = self._client.assignment()
-        held = {_partition_of(it): it.offset() + 1 for it in self._held if it.error() is None}
-        expected = self._next | held
+        fetched = [it for it in chain(self._unfinished, self._held) if it.error() is None]
+        expected = self._next | {_partition_of(it): it.offset() + 1 for it in fetched}
         self._release(expected.keys() - _to_partitions(assignment))  # if `_rebalance` could not
         for item in self._client.position(assignment):
             partition = item.topic, item.partition
@@ -306,8 +314,9 @@ class Delivery:
                 self._release(partitions)
 
     def _release(self, partitions: Collection[_Partition]) -> None:
-        """Leave these partitions' held records to their next owner."""
+        """Leave these partitions' held and unfinished records to their next owner."""
         self._drop_held(partitions)
+        self._drop_unfinished(partitions)
         for partition in partitions:
             self._next.pop(partition, None)
 
@@ -339,7 +348,7 @@ class Delivery:
         if message is not None:
             named[_partition_of(message)] = message.offset() + 1
         if named:
-            self._batch = Batch()  # the application says itself how far it has come
+            self._has_named_since_batch = True
         for partition, offset in named.items():
             self._named[partition] = max(offset, self._named.get(partition, 0))
             failed = self._failed.get(partition)
@@ -366,7 +375,7 @@ class Delivery:
     def _take_back(self, partitions: Collection[_Partition]) -> None:
         """Have the client fetch these partitions' unfinished and held records again."""
         self._rewind(partitions, self._unfinished)
-        self._unfinished = [it for it in self._unfinished if _partition_of(it) not in partitions]
+        self._drop_unfinished(partitions)
 
     def _rewind(self, partitions: Collection[_Partition], earlier: Sequence[Any] = ()) -> None:
         """Have the client fetch these partitions' held records again, and the *earlier* ones."""
@@ -381,6 +390,9 @@ class Delivery:
 
     def _drop_held(self, partitions: Collection[_Partition]) -> None:
         self._held = deque(it for it in self._held if _partition_of(it) not in partitions)
+
+    def _drop_unfinished(self, partitions: Collection[_Partition]) -> None:
+        self._unfinished = [it for it in self._unfinished if _partition_of(it) not in partitions]
 
 
 def _find_first_offsets(records: Iterable[Any]) -> dict[_Partition, int]:

@@ -26,6 +26,14 @@ class Model:
             self.move_on(record.partition(), record.offset() + 1, self._stores_offsets)
         self.last_batch, self.earlier_batch = [], self.last_batch or self.earlier_batch
 
+    def leave_loop(self, unreached):
+        """Note that these records of the last batch must come again."""
+        identities = {*map(id, unreached)}
+        for record in reversed(self.last_batch):
+            if id(record) in identities:
+                self.exact[record.partition()] = record.offset()
+        self.last_batch = [it for it in self.last_batch if id(it) not in identities]
+
     def move_on(self, partition, offset, is_finished=True):
         self.moved_on[partition] = max(self.moved_on[partition], offset)
         if is_finished:

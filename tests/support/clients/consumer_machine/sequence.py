@@ -62,7 +62,8 @@ class Sequence:
             self._poll: 12, self._name_record: 4, self._commit: 1, self._pass_failed: 3,
             self._seek: 3, self._pause: 1, self._resume: 2, self._rebalance: 2,
             self._poll_with_failing_callback: 2, self._poll_with_signal: 4,
-            self._cancel_poll: 4 * self._is_async, self._close: 1, self._kill: 0.5,
+            self._cancel_poll: 4 * self._is_async, self._leave_loop: 3, self._close: 1,
+            self._kill: 0.5,
         }  # fmt: skip
         steps = self._chance.choices([*weights], [*weights.values()], k=STEPS)
         # Without offsets, librdkafka looks up the first one, and a late answer can undo a seek.
@@ -109,6 +110,26 @@ class Sequence:
             await self._read(polling)
         for partition in chance.sample(PARTITIONS, chance.choice([0, 3])):
             await self._seek(chance, partition)
+
+    async def _leave_loop(self, chance):
+        """Loop over a part of a batch. In that loop, commit, or poll to stay in the group."""
+        await self._read(self._call("consume", chance.choice([3, 10]), 0.05))
+        batch, self._batch = self._batch, []
+        if not batch:
+            return
+        reached, way = chance.randint(1, len(batch)), chance.choice(["break", "commit", "poll"])
+        self.history.append((way, reached))
+        self._model.leave_loop(batch[reached:])
+        for number, _ in enumerate(batch, 1):
+            if number < reached:
+                continue
+            if way == "commit":
+                await self._commit(chance)
+            elif way == "poll" and self._kind == "assigned":
+                await self._call("pause", list_partitions())
+                await self._read(self._call("poll", 0))
+                await self._resume(chance)
+            break
 
     async def _name_record(self, chance):
         if records := self._model.last_batch or self._model.earlier_batch:
