@@ -289,18 +289,38 @@ def test_commit_in_a_loop_covers_only_the_records_so_far(topic: Topic, start: An
         assert topic.committed() == number
 
 
+@pytest.mark.parametrize("loop", ["plain", "kept generator", "nested", "cleared"])
 def test_records_that_a_failed_loop_has_not_reached_are_returned_again(
-    topic: Topic, start: Any
+    topic: Topic, start: Any, loop: str
 ) -> None:
-    topic.send(b"a", b"b", b"c", b"d")
+    topic.send(b"a", b"b", b"c", b"d", b"e")
     consumer = start()
+    batch = consumer.consume(4, 30)
+    records = (it for it in batch if not it.error()) if loop == "kept generator" else batch
     with suppress(ConnectionError):
-        for record in consumer.consume(4, 30):
+        for record in records:
+            if loop == "nested":
+                _values(batch)
             if record.value() == b"b":
                 raise ConnectionError
+    if loop == "cleared":
+        batch.clear()
     assert _values(consumer.consume(2, 30)) == [b"c", b"d"]
     consumer.close()
     assert topic.committed() == 2
+
+
+@pytest.mark.parametrize("is_named", [False, True])
+def test_second_look_at_a_finished_batch_repeats_nothing(
+    topic: Topic, start: Any, is_named: bool
+) -> None:
+    topic.send(b"a", b"b", b"c")
+    consumer = start()
+    batch = consumer.consume(2, 30)
+    consumer.commit(message=batch[-1]) if is_named else _values(batch)
+    assert any(record.value() for record in batch)
+    assert consumer.position([TopicPartition("orders", 0)])[0].offset == 2
+    assert consumer.poll(30).value() == b"c"
 
 
 def test_with_block_stores_no_batch_of_another_thread(topic: Topic, reader: Decryptor) -> None:

@@ -108,12 +108,17 @@ class Delivery:
             self._recover()
             if not self.is_returning:
                 self._finish()
-            if self._unfinished and (self.is_returning or self._batch.is_abandoned):
+            if self._unfinished and (self.is_returning or not self._batch.running_loops):
                 self._take_back({*map(_partition_of, self._unfinished)})
             self.is_returning = False
             if self._held and self._held[0] is self._failed.get(_partition_of(self._held[0])):
                 self._retry_later(self._held[0], poll)
-            return self._fill(poll)
+            is_ready = self._fill(poll)
+            if self._unfinished and self._stores_offsets and _find_first_offsets(self._held):
+                # A loop that seems to be running may be an iterator that nobody advances.
+                self._take_back({*map(_partition_of, self._unfinished)})
+                return False
+            return is_ready
         except BaseException:
             self._was_interrupted = True
             raise
@@ -281,11 +286,12 @@ class Delivery:
         self._unfinished = unreached
 
     def _list_unreached(self) -> list[Any]:
-        """Return the unfinished records that a loop over their batch has not come to."""
+        """Return the unfinished records that the application has neither reached nor named."""
         if not (unreached := self._batch.list_unreached()):
             return []
-        identities = {*map(id, unreached)}  # the application may have sorted or changed its list
-        return [it for it in self._unfinished if id(it) in identities]
+        identities, named = {*map(id, unreached)}, self._named
+        records = (it for it in self._unfinished if id(it) in identities)
+        return [it for it in records if it.offset() >= named.get(_partition_of(it), 0)]
 
     def _recover(self) -> None:
         """Fetch the record again that an exception in `fetch` may have cost."""

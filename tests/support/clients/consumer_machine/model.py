@@ -32,6 +32,9 @@ class Model:
         for record in reversed(self.last_batch):
             if id(record) in identities:
                 self.exact[record.partition()] = record.offset()
+        for partition in PARTITIONS:  # those that were named earlier need not
+            if self.finished[partition] > self.exact.get(partition, 0):
+                self.exact.pop(partition, None)
         self.last_batch = [it for it in self.last_batch if id(it) not in identities]
 
     def move_on(self, partition, offset, is_finished=True):

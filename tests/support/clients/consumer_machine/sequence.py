@@ -54,6 +54,7 @@ class Sequence:
         self._group = str(uuid4())
         self._consumer = self._end_rival = None
         self._batch, self._failed = [], {}
+        self._kept_iterator = None
         self._armed = set()  # the callbacks that are to raise once
         self.history = [(seed, self._is_async, self._kind, self._on_revoke, self._config)]
 
@@ -120,7 +121,10 @@ class Sequence:
         reached, way = chance.randint(1, len(batch)), chance.choice(["break", "commit", "poll"])
         self.history.append((way, reached))
         self._model.leave_loop(batch[reached:])
-        for number, _ in enumerate(batch, 1):
+        loop = enumerate(batch, 1)
+        if self._config["enable.auto.offset.store"] and chance.random() < 0.3:
+            self._kept_iterator = loop  # so that the loop never seems to be left
+        for number, _ in loop:
             if number < reached:
                 continue
             if way == "commit":
