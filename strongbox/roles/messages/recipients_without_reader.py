@@ -191,10 +191,14 @@ def _describe_leftover(
             'key" in `strongbox help messages`'
         )
     if leftover.recipient:
-        return (
+        finding = (
             f"{problem} for its recipient {leftover.recipient}: remove that from {setting}, or "
-            "replace it if a reader shares it, and update the writers. If the application was only "
-            f"renamed, rename it in {known.history_file} too"
+            "replace it if a reader shares it, and update the writers"
+        )
+        if any(it in known.revoked for it in readers):
+            return finding
+        return (
+            f"{finding}. If the application was only renamed, rename it in {known.history_file} too"
         )
     whose = "a recipient of theirs" if readers[1:] else "its recipient"
     return (

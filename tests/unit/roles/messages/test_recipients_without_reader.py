@@ -146,6 +146,13 @@ def test_revoked_reader_is_a_finding_without_a_history(folder, recipients):
     assert result.evidence.endswith("no earlier readers of orders are on record")
 
 
+def test_renaming_in_the_history_is_not_suggested_for_a_revoked_reader(folder):
+    assert find(folder, ("billing audit", BOTH), ("billing", BOTH)) == ["audit"]
+    assert evaluate_recipients(folder.known).findings[0].endswith("rename it in age.list too")
+    folder.revoked = {"audit"}
+    assert evaluate_recipients(folder.known).findings[0].endswith("and update the writers")
+
+
 def test_recipient_named_after_an_application_that_is_no_reader_is_a_finding(folder):
     folder.others = {"audit"}
     assert find(folder, ("billing", BOTH)) == ["audit"]
