@@ -17,6 +17,7 @@ from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages.facts import make_sample_probe
 from strongbox.roles.messages.host.record_sampler import NULL
+from strongbox.roles.messages.offboarding import describe_update
 from strongbox.roles.messages.recipient_history import compute_age_key_version
 from strongbox.roles.messages.settings import MessagesSettings
 from strongbox.roles.messages.streams_framing import list_possible_join_names, unwrap_messages
@@ -135,13 +136,13 @@ def find_wrongly_encrypted_records(settings: MessagesSettings, messages: Samples
                 "producer, or declare both in messages_topics"
             )
             findings[line] = None
-        elif not value.startswith(
-            _expected_key_version(settings, heads[head]), _TEXTS_AT + len(head)
-        ):
+            continue
+        writer, key = heads[head]
+        if not value.startswith(_expected_key_version(settings, key), _TEXTS_AT + len(head)):
             line = (
-                f"topic {topic} has a recent message for other recipients than {heads[head]} has "
-                "in messages_age_recipients: give its writers new client bundles; an idle "
-                "partition is reported until it has two new messages"
+                f"topic {topic} has a recent message from {writer} for other recipients than {key} "
+                f"has in messages_age_recipients: {describe_update([writer])}; an idle partition "
+                "is reported until it has two new messages"
             )
             findings[line] = None
     return list(findings)
@@ -156,15 +157,18 @@ def _list_messages(settings: MessagesSettings, topic: str, value: bytes) -> list
     return unwrap_messages(topic, value)
 
 
-def _list_declared_heads(settings: MessagesSettings, topic: str) -> dict[bytes, str]:
-    """Return the domain, topic, writer and key that a head may have, encoded, with that key."""
+def _list_declared_heads(settings: MessagesSettings, topic: str) -> dict[bytes, tuple[str, str]]:
+    """Map each encoded domain, topic, writer and key that a head may have to its writer and key."""
     source = settings.source_topic_of_mirror(topic)
-    heads: dict[bytes, str] = {}
+    heads: dict[bytes, tuple[str, str]] = {}
     joins = [] if settings.is_declared_by_name(topic) else list_possible_join_names(topic)
     for name in (source, *joins):
         if declared := settings.find_topic_settings(name):
             heads |= {
-                _encode_length_prefixed(settings.domain, name, writer, *key.split(":", 1)): key
+                _encode_length_prefixed(settings.domain, name, writer, *key.split(":", 1)): (
+                    writer,
+                    key,
+                )
                 for writer in declared.writers
                 for key in declared.keys
             }

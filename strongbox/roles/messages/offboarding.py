@@ -113,7 +113,7 @@ def _list_held_access(
     if readers := {it for topic in writes for it in settings.topics[topic].readers} - {name}:
         yield (
             f"a signing key that the readers of {', '.join(sorted(writes))} accept. Once they have "
-            f"read its records, which they then refuse: {_describe_update(readers)}"
+            f"read its records, which they then refuse: {describe_update(readers)}"
         )
 
 
@@ -175,11 +175,12 @@ def _describe_age_identity(
         )
     recipient = get_named_recipients(settings.age_recipients[key_id]).get(name, "its recipient")
     writers = {writer for it in sharing.values() for writer in it.writers} - {name}
-    update = f", then {_describe_update(writers)}" if writers else ""
+    update = f", then {describe_update(writers)}" if writers else ""
     return f"{held}. Make sure that messages_age_recipients no longer has {recipient}{update}"
 
 
-def _describe_update(applications: Iterable[str]) -> str:
+def describe_update(applications: Iterable[str]) -> str:
+    """Return the instruction that gives applications their current settings."""
     return "restart " + ", and ".join(
         f"{name} with `strongbox messages settings -i INVENTORY {name} >messages.properties`"
         for name in sorted(applications)

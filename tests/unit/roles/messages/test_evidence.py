@@ -142,7 +142,8 @@ def test_a_writer_that_still_encrypts_for_a_removed_reader_is_found(site, writer
     site.write(messages_topics={"orders": ORDERS}, messages_age_recipients=recipients)
     outcome, why = result(site, [("orders", value)])
     assert outcome is CheckOutcome.FINDING
-    assert "for other recipients" in why
+    assert "from payments for other recipients" in why
+    assert "restart payments with `strongbox messages settings -i INVENTORY payments >" in why
 
 
 CLI = """#!/bin/sh
