@@ -251,7 +251,7 @@ def test_offboarded_reader_is_named_while_its_key_opens_a_record(cluster, tmp_pa
     findings, access = steps.verify()
     (line,) = findings.pop("messages.recipients")
     assert line.startswith(f"{leaver} is revoked, but new records of {topic}") and not findings
-    assert access[topic]["still recipients, but no readers"] == [leaver]
+    assert access[topic]["no longer a reader"] == [f"{leaver} (can still decrypt new records)"]
     assert (
         access[LEDGER]["readers"] == ["demo"] and "admin@operators" in access[LEDGER]["super users"]
     )

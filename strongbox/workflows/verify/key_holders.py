@@ -18,6 +18,7 @@ from strongbox.wiring.host_context import HostContext
 from strongbox.workflows.verify.topic_access import TopicAccess
 
 _ROOT = "root on a running host"
+_FORMERLY_ENCRYPTED = "End to end, from when the topic was in messages_topics"
 _Access = dict[str, tuple[str, ...]]
 
 
@@ -83,7 +84,7 @@ def _describe_encrypted_topics(
             "key holders": _list_holders(list_entries(in_force)),
         }
         if left:
-            access["still recipients, but no readers"] = (*map(_describe_leftover, left),)
+            access["no longer a reader"] = (*map(_describe_leftover, left),)
         access |= _describe_former_holders(
             {name: it for own in declared for name, it in former.get(own, {}).items()}
         )
@@ -105,7 +106,8 @@ def _describe_encrypted_topics(
 
 
 def _describe_leftover(leftover: Leftover) -> str:
-    return (" and " if leftover.recipient else " or ").join(leftover.readers)
+    names = (" and " if leftover.recipient else " or ").join(leftover.readers)
+    return f"{names} (can still decrypt new records)"
 
 
 def _describe_former_holders(by_topic: Mapping[str, FormerHolders]) -> _Access:
@@ -137,7 +139,7 @@ def _describe_formerly_encrypted_topics(topics: TopicAccess) -> Iterator[Protect
             name=f"Older records of {abbreviate([*former])}",
             keys=(),
             access=_describe_former_holders(former),
-            encryption="End to end, but no longer in messages_topics",
+            encryption=_FORMERLY_ENCRYPTED,
             topics=(*former,),
         )
 
@@ -160,7 +162,11 @@ def _describe_other_topics(cluster: Cluster, topics: TopicAccess) -> Iterator[Pr
         groups = {("anyone who can connect, as a takeover enforces no ACLs yet",): sorted(names)}
     for readers, alike in groups.items():
         access = {"readers": readers, **common}
-        yield ProtectedData(_name_topics(alike), (), access, encryption, (*alike,))
+        if plain := [name for name in alike if name not in topics.former]:
+            yield ProtectedData(_name_topics(plain), (), access, encryption, (*plain,))
+        if mixed := [name for name in alike if name in topics.former]:  # see "Older records"
+            title = f"Other records of {abbreviate(mixed)}"
+            yield ProtectedData(title, (), access, encryption, (*mixed,))
 
 
 def _describe_basic_encryption(cluster: Cluster) -> str:

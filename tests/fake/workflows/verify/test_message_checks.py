@@ -59,7 +59,8 @@ def test_former_reader_is_a_finding_and_the_survey_of_keys_is_handed_on(
 
     keys = [PartitionKeys(OffsetRange("orders", "a", 0, 9, 9), [KeySpan(old, 0, 8, True)])]
     outcome, who = verify("ba", answer(keys))
-    assert outcome == "finding" and who["still recipients, but no readers"] == ["audit"]
+    assert outcome == "finding"
+    assert who["no longer a reader"] == ["audit (can still decrypt new records)"]
     outcome, who = verify("b", answer(keys))
     assert outcome == "holds"
     assert who["former key holders"] == ["audit (can decrypt records stored in orders)"]

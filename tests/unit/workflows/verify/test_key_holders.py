@@ -16,6 +16,8 @@ from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.host.read_access import ReadAccess
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.messages import checks
+from strongbox.roles.messages.host.key_survey import KeySpan, PartitionKeys
+from strongbox.roles.messages.host.plaintext_search import OffsetRange
 from strongbox.wiring import get_host_context
 from strongbox.workflows.verify import topic_access
 from strongbox.workflows.verify.role_assets import list_role_assets
@@ -116,6 +118,20 @@ def test_what_the_broker_does_not_report_is_unknown(site, broker):
     (site.folder / "ca-trust/payments/recipients/age.list").write_text("damaged")
     (unknown,) = list_access(verify(site))["Topic orders"]["former key holders"]
     assert unknown.startswith("unknown: ") and "age.list is damaged" in unknown
+
+
+def test_rows_of_a_topic_that_is_no_longer_declared_name_different_records(site, broker):
+    site.declare(orders=ORDERS)
+    site.client("payments")
+    broker.acls = ReadAccess(["logs", "orders"], [], SuperUsers())
+    spans = [KeySpan("vault:transit/orders", 0, 0, True)]
+    broker.keys = [PartitionKeys(OffsetRange("orders", "id", 0, 1, 1), spans)]
+    rows = verify(site, messages_topics={}).inventory.data
+    assert {it.name: it.encryption for it in rows if it.topics} == {
+        "Older records of orders": "End to end, from when the topic was in messages_topics",
+        "Other records of orders": "In transit and at rest, but not end to end",
+        "Topic logs": "In transit and at rest, but not end to end",
+    }
 
 
 def test_only_recipient_of_the_volumes_is_the_operators(site):
