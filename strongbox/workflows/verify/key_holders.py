@@ -134,7 +134,11 @@ def _describe_formerly_encrypted_topics(topics: TopicAccess) -> Iterator[Protect
     """Yield an entry for the encrypted records of topics that are no longer declared."""
     settings = topics.known.settings
     former = {it: topics.former[it] for it in topics.former if not settings.find_topic_settings(it)}
-    if former:
+    if topics.problem:  # only the history names these topics
+        name = "Older records of any topic that has left messages_topics"
+        access: _Access = {"former key holders": (f"unknown: {topics.problem}",)}
+        yield ProtectedData(name, (), access, _FORMERLY_ENCRYPTED)
+    elif former:
         yield ProtectedData(
             name=f"Older records of {abbreviate([*former])}",
             keys=(),

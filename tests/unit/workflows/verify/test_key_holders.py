@@ -118,6 +118,9 @@ def test_what_the_broker_does_not_report_is_unknown(site, broker):
     (site.folder / "ca-trust/payments/recipients/age.list").write_text("damaged")
     (unknown,) = list_access(verify(site))["Topic orders"]["former key holders"]
     assert unknown.startswith("unknown: ") and "age.list is damaged" in unknown
+    access = list_access(verify(site, messages_topics={}))
+    older = access["Older records of any topic that has left messages_topics"]
+    assert older == {"former key holders": [unknown]}
 
 
 def test_rows_of_a_topic_that_is_no_longer_declared_name_different_records(site, broker):
