@@ -80,6 +80,7 @@ def test_each_kind_of_data_has_its_keys_and_named_holders(site):
     assert {*access["Data volumes"]["key holders"]} == {"Anna Berg", "safe"}
     table, page = find_table(verified), verified.as_html("")
     assert "End to end, with age:orders" in table and "age1" not in table
+    assert "a deleted one stays on the brokers' disks until its segment is deleted" in table
     assert "CA cluster g1" in page and "evidence_key_dates has no date for it" in page
     # An identity that has two uses is listed for each with that use alone.
     assert page.count(f"wrapping key {SAFE}<div") == 1
