@@ -11,6 +11,7 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.engine.current_host import require_fact
 from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.operations import once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages.evidence import (
     evaluate_message_encryption,
@@ -105,13 +106,16 @@ def check_recipients(it: CheckInput) -> CheckResult:
 
 
 def survey_keys(it: CheckInput, known: KnownReaders) -> StoredKeys:
-    """Return the keys of the stored records. The broker reads them once in a run."""
+    """Return the keys of the stored records. The broker is asked once, even if that fails."""
 
     def survey(pattern: str, before: list[PartitionKeys]) -> list[PartitionKeys]:
         probe = make_key_probe(it.connection, pattern, before, SURVEY_LIMIT_S)
         return require_fact(get_cached_or_query(probe, it.name), "the encrypted topics")
 
-    return survey_stored_keys(known, it.find_baseline(_RECIPIENTS_ID), survey)
+    return once_per_run(
+        f"stored keys on {it.name}",
+        lambda: survey_stored_keys(known, it.find_baseline(_RECIPIENTS_ID), survey),
+    )
 
 
 def _survey_topics(it: CheckInput) -> TopicSurvey:
