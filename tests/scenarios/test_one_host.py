@@ -243,7 +243,8 @@ def test_offboarded_reader_is_named_while_its_key_opens_a_record(cluster, tmp_pa
     cluster.deploy("access")
     for name in (offboarding.WRITER, reader, leaver):
         cluster.strongbox("clients", "issue", name, "--out", str(cluster.lab.clients))
-    steps.send(3)
+    forgotten = steps.start_writer()
+    steps.send(3, forgotten)
 
     cluster.strongbox("revoke", leaver)
     steps.declare(readers=[reader], recipients=[reader, leaver])
@@ -265,6 +266,13 @@ def test_offboarded_reader_is_named_while_its_key_opens_a_record(cluster, tmp_pa
     steps.delete_records(before=2)
     findings, access = steps.verify()
     assert not findings and access[topic]["former key holders"] == named
-    steps.delete_records(before=3)
+
+    steps.send(1, forgotten)
+    steps.send(12)
+    findings, _ = steps.verify()
+    (line,) = findings.pop("messages.recipients")
+    assert f"{offboarding.WRITER} has written a record to {topic} that {leaver} can" in line
+    assert not findings
+    steps.delete_records(before=6)
     findings, access = steps.verify()
     assert not findings and access[topic].keys() == {"readers", "writers", "key holders"}

@@ -21,6 +21,7 @@ from strongbox.roles.messages.evidence import (
 from strongbox.roles.messages.facts import make_key_probe, make_search_probe, make_survey_probe
 from strongbox.roles.messages.host.key_survey import PartitionKeys
 from strongbox.roles.messages.host.plaintext_search import OffsetRange, SearchResult, TopicSurvey
+from strongbox.roles.messages.outdated_writers import find_outdated_writers
 from strongbox.roles.messages.recipients_without_reader import KnownReaders, evaluate_recipients
 from strongbox.roles.messages.refusal_evidence import evaluate_refusals, list_probe_topics
 from strongbox.roles.messages.settings import MessagesSettings
@@ -95,14 +96,16 @@ def check_stored_records(it: CheckInput) -> CheckResult:
 
 @define_check(
     _RECIPIENTS_ID,
-    "No former or revoked reader is still among the declared age recipients",
+    "No former or revoked reader is a declared age recipient, or was seen to get new records",
     "PCI 3.5.1.2", "164.312(a)(2)(iv)", "SC-8(1)", "SC-28(1)",
     disabled_by=_explain_if_off, serves_when_disabled=("PCI 3.5.1.2",),
 )  # fmt: skip
 def check_recipients(it: CheckInput) -> CheckResult:
-    """Its baseline is how far the records were read for the report's table of former recipients."""
+    """Its baseline is the survey of the stored records' keys, which the report's table uses too."""
     known = it.load_readers()
-    return replace(evaluate_recipients(known), baseline=survey_keys(it, known).format_baseline())
+    declared, stored = evaluate_recipients(known), survey_keys(it, known)
+    findings = [*declared.findings, *find_outdated_writers(known, stored)]
+    return replace(declared, findings=findings, baseline=stored.format_baseline())
 
 
 def survey_keys(it: CheckInput, known: KnownReaders) -> StoredKeys:

@@ -50,10 +50,7 @@ def find_former_holders(known: KnownReaders, stored: StoredKeys) -> dict[str, Fo
     by_version = _index_audiences(known)
     found = {}
     for topic, keys in sorted(topics.items()):
-        today = _Today()
-        if name := known.settings.find_declaration_name(topic):
-            recipients = declared[name].recipients if name in declared else {}
-            today = _Today(known.list_active(name), known.settings.topics[name].keys, recipients)
+        today = _describe_today(known, declared, topic)
         own = _list_audiences_of(known, topic)
         certain = {*_list_holders_of_keys(keys.seen, today, own, by_version)}
         possible = {*_list_holders_of_keys(keys.earlier, today, own, by_version)}
@@ -65,6 +62,21 @@ def find_former_holders(known: KnownReaders, stored: StoredKeys) -> dict[str, Fo
         if certain or unread:
             found[topic] = FormerHolders(sorted(certain), sorted(possible), unread)
     return found
+
+
+def list_former_holders_of_key(known: KnownReaders, topic: str, key: str) -> list[str]:
+    """Return the former holders who can decrypt a topic's records with one key."""
+    today = _describe_today(known, list_declared_audiences(known.settings), topic)
+    own = _list_audiences_of(known, topic)
+    return sorted({*_list_holders_of_keys([key], today, own, _index_audiences(known))})
+
+
+def _describe_today(known: KnownReaders, declared: Mapping[str, Audience], topic: str) -> _Today:
+    name = known.settings.find_declaration_name(topic)
+    if not name:
+        return _Today()
+    recipients = declared[name].recipients if name in declared else {}
+    return _Today(known.list_active(name), known.settings.topics[name].keys, recipients)
 
 
 def _index_audiences(known: KnownReaders) -> dict[str, list[Audience]]:

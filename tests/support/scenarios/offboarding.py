@@ -28,9 +28,13 @@ class Offboarding:
         settings = self.cluster.strongbox("messages", "settings", WRITER)
         (self.cluster.lab.clients / WRITER / "messages.properties").write_text(settings)
 
-    def send(self, count):
+    def start_writer(self):
+        """Return an instance of the writer, which keeps its present settings."""
+        return Encryptor(self.cluster.lab.clients / WRITER / "messages.properties")
+
+    def send(self, count, writer=None):
         bundle, record = self.cluster.lab.clients / WRITER, self.folder / "record"
-        record.write_bytes(Encryptor(bundle / "messages.properties").encrypt(b"4111", TOPIC))
+        record.write_bytes((writer or self.start_writer()).encrypt(b"4111", TOPIC))
         kcat = ("timeout", "600", "kcat", "-F", str(bundle / "librdkafka.properties"))
         sent = self.cluster.within(*kcat, "-P", "-t", TOPIC, "-p", "0", *[str(record)] * count)
         assert sent.returncode == 0, sent.stderr

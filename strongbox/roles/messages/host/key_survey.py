@@ -31,7 +31,9 @@ from strongbox.roles.messages.host.plaintext_search import (
 
 #: ``SCHEME:ID``, and for age also ``,VERSION``. Another service's versions have the same holders.
 KEY_PATTERN = r"age:[A-Za-z0-9._-]{1,64},[0-9a-f]{16}|(aws-kms|vault):[!-+\--~]{1,255}"
+WRITER_PATTERN = r"[A-Za-z0-9._-]{1,64}"
 MAX_KEYS = 100  # in one partition; a writer can make them up
+MAX_SPANS = 1000  # likewise
 _HEADER_START = b"\xf8SB\x01"
 _TEXTS_AT, _TEXTS, _MAX_CACHED_HEADERS = 23, 6, 4096
 _TEXTS_END = 1024  # no valid header has a text beyond this
@@ -39,15 +41,25 @@ _MAX_VALUE_BYTES = 32 << 20  # of one fetch, whose batches can expand to gigabyt
 
 
 class KeySpan(NamedTuple):
-    """The offsets between which all records with a key are.
+    """The offsets between which all of a writer's records with a key are.
 
     :param is_seen: this survey has read one of them.
+    :param writer: empty for copies: messages of another topic, or in Kafka Streams' frames.
     """
 
     key: str
     first: int
     last: int
     is_seen: bool = False
+    writer: str = ""
+
+
+class Origin(NamedTuple):
+    """What a session header says about its messages."""
+
+    key: str
+    writer: str
+    topic: str
 
 
 class PartitionKeys(NamedTuple):
@@ -134,21 +146,21 @@ class _PartitionReader:
         self, stored: OffsetRange, before: PartitionKeys | None, fetch: Fetch, seen: set[str]
     ) -> None:
         self.unread, self.problem = stored, ""
-        self.spans: dict[str, KeySpan] = {}
+        self.spans: dict[tuple[str, str], KeySpan] = {}  # by key and writer
         self._fetch, self._seen = fetch, seen
         if before and before.offsets.start <= stored.end:  # or else it was truncated or restored
             self.unread = stored._replace(start=max(stored.start, before.offsets.start))
             self.spans = {
-                it.key: KeySpan(it.key, max(it.first, stored.start), it.last)
+                (it.key, it.writer): it._replace(first=max(it.first, stored.start), is_seen=False)
                 for it in before.spans
                 if it.last >= stored.start
             }
 
     def read(self) -> Iterator[bool]:
         """Update the spans, and yield True after each fetch."""
-        for key in [*self.spans]:
-            while key in self.spans and key not in self._seen:
-                self._look_for(self.spans[key])
+        for key, writer in [*self.spans]:
+            while (key, writer) in self.spans and key not in self._seen:
+                self._look_for(self.spans[key, writer])
                 yield True
         while self.unread.start < self.unread.end:
             self._read_new_records()
@@ -157,68 +169,80 @@ class _PartitionReader:
     def _look_for(self, span: KeySpan) -> None:
         """Shorten a span to its first record that is still stored, or drop it."""
         found, reached = self._fetch_keys(self.unread._replace(start=span.first, end=span.last + 1))
-        if span.key in found:
-            self.spans[span.key] = span._replace(first=found[span.key][0], is_seen=True)
+        name = (span.key, span.writer)
+        if name in found:
+            self.spans[name] = span._replace(first=found[name][0], is_seen=True)
             self._seen.add(span.key)
         elif reached > span.last:
-            del self.spans[span.key]
+            del self.spans[name]
         else:
-            self.spans[span.key] = span._replace(first=reached)
+            self.spans[name] = span._replace(first=reached)
 
     def _read_new_records(self) -> None:
         found, reached = self._fetch_keys(self.unread)
-        if len({*self.spans, *found}) > MAX_KEYS:
+        names = {*self.spans, *found}
+        if len({key for key, _ in names}) > MAX_KEYS:
             raise ProtocolError(f"its records name more than {MAX_KEYS} keys")
-        for key, (first, last) in found.items():
-            start = self.spans[key].first if key in self.spans else first
-            self.spans[key] = KeySpan(key, start, last, True)
-        self._seen.update(found)
+        if len(names) > MAX_SPANS:
+            raise ProtocolError(f"its records name more than {MAX_SPANS} pairs of key and writer")
+        for (key, writer), (first, last) in found.items():
+            start = self.spans[key, writer].first if (key, writer) in self.spans else first
+            self.spans[key, writer] = KeySpan(key, start, last, True, writer)
+            self._seen.add(key)
         self.unread = self.unread._replace(start=reached)
 
-    def _fetch_keys(self, wanted: OffsetRange) -> tuple[dict[str, tuple[int, int]], int]:
-        """Return each key's first and last offset in one fetch, and the offset after that."""
-        found: dict[str, tuple[int, int]] = {}
-        headers: dict[bytes, str] = {}
+    def _fetch_keys(
+        self, wanted: OffsetRange
+    ) -> tuple[dict[tuple[str, str], tuple[int, int]], int]:
+        """Return the first and last offset by key and writer in one fetch, and the next offset."""
+        found: dict[tuple[str, str], tuple[int, int]] = {}
+        headers: dict[bytes, Origin] = {}
         reached = wanted.start
         for batch in self._fetch(wanted):
             for offset, value in batch.values:
                 if wanted.start <= offset < wanted.end:
-                    for key in list_keys(value, headers):
-                        found[key] = (found[key][0] if key in found else offset, offset)
+                    is_framed = not value.startswith(_HEADER_START)
+                    for key, writer, topic in list_origins(value, headers):
+                        name = (key, "" if is_framed or topic != wanted.topic else writer)
+                        found[name] = (found[name][0] if name in found else offset, offset)
             reached = max(reached, min(batch.end, wanted.end))
         if reached == wanted.start:
             raise ProtocolError(f"its leader returned no record from offset {reached}")
         return found, reached
 
 
-def list_keys(value: bytes, headers: dict[bytes, str]) -> Iterator[str]:
-    """Yield the key of each message in a value. Kafka Streams wraps several in one.
+def list_origins(value: bytes, headers: dict[bytes, Origin]) -> Iterator[Origin]:
+    """Yield the origin of each message in a value. Kafka Streams wraps several in one.
 
-    :param headers: a cache of the key in each session header.
+    :param headers: a cache of the origin in each session header.
     """
     at = value.find(_HEADER_START)
     while at >= 0:
         length = int.from_bytes(value[at + 4 : at + 6], "big")
         header = value[at : at + min(length, _TEXTS_END)]
-        key = headers.get(header)
-        if key is None:
-            key = _parse_key(header)
+        origin = headers.get(header)
+        if origin is None:
+            origin = _parse_origin(header)
             if len(headers) < _MAX_CACHED_HEADERS:
-                headers[header] = key
-        if key:
-            yield key
-        at = value.find(_HEADER_START, at + (length if key else 1))
+                headers[header] = origin
+        if origin.key:
+            yield origin
+        at = value.find(_HEADER_START, at + (length if origin.key else 1))
 
 
-def _parse_key(header: bytes) -> str:
-    """Return the key that a session header names; empty if these bytes are none."""
+def _parse_origin(header: bytes) -> Origin:
+    """Return what a session header names; no key if these bytes are none."""
     texts: list[str] = []
     at = _TEXTS_AT
     while len(texts) < _TEXTS:
         if at >= len(header):
-            return ""
+            return Origin("", "", "")
         texts.append(header[at + 1 : at + 1 + header[at]].decode("latin-1"))
         at += 1 + header[at]
-    scheme, key_id, version = texts[3:]
+    _, topic, writer, scheme, key_id, version = texts
     key = f"age:{key_id},{version}" if scheme == "age" else f"{scheme}:{key_id}"
-    return key if re.fullmatch(KEY_PATTERN, key) else ""
+    return Origin(
+        key if re.fullmatch(KEY_PATTERN, key) else "",
+        writer if re.fullmatch(WRITER_PATTERN, writer) else "",
+        topic,
+    )

@@ -13,9 +13,10 @@ from strongbox.protocol.record_batches import Batch
 from strongbox.roles.messages.host import key_survey
 from strongbox.roles.messages.host.key_survey import (
     MAX_KEYS,
+    MAX_SPANS,
     KeySpan,
     PartitionKeys,
-    list_keys,
+    list_origins,
     read_keys,
 )
 from strongbox.roles.messages.host.plaintext_search import OffsetRange
@@ -23,9 +24,13 @@ from strongbox.roles.messages.stored_keys import survey_stored_keys
 from tests.support.roles.messages.readers import Readers
 
 
-def message(scheme, key_id, version):
-    header = SessionHeader(bytes(16), "lab", "orders", "shop", scheme, key_id, version, b"wrapped")
+def message(scheme, key_id, version, writer="shop"):
+    header = SessionHeader(bytes(16), "lab", "orders", writer, scheme, key_id, version, b"wrapped")
     return header.pack() + bytes(32 + 64 + 12 + 16)
+
+
+def list_keys(value, headers):
+    return (it.key for it in list_origins(value, headers))
 
 
 def age_key(number):
@@ -58,7 +63,9 @@ class Topic:
         for base in range(first, min(first + 4, self.ends[number]), 2):
             offsets = [at for at in (base, base + 1) if at in self.records[number]]
             versions = [(at, f"{self.records[number][at]:016x}") for at in offsets]
-            values = [(at, message("age", "orders", version)) for at, version in versions]
+            values = [
+                (at, message("age", "orders", version, f"w{at % 3}")) for at, version in versions
+            ]
             yield Batch(min(base + 2, self.ends[number]), values)
 
     def survey(self, steps=10_000):
@@ -134,6 +141,20 @@ def test_made_up_keys_leave_the_partition_unread(topic):
         topic.append(0, version)
     keys = topic.survey()
     assert len(keys.seen) <= MAX_KEYS and keys.unread and "more than 100 keys" in keys.problem
+
+
+def test_made_up_writers_leave_the_partition_unread():
+    values = [(at, message("vault", "a", "1", f"w{at}")) for at in range(MAX_SPANS + 1)]
+    stored = OffsetRange("orders", "id", 0, 0, len(values))
+    (found,) = read_keys([stored], [], lambda _: [Batch(len(values), values)], lambda: True)
+    assert found.offsets == stored and "pairs of key and writer" in found.problem
+
+
+def test_baseline_without_writers_is_read_again(topic):
+    topic.append(0, 1)
+    topic.baseline = [f"orders id0 0 1 0:0:{age_key(2)}", "orders id0 1 0"]
+    keys = topic.survey()
+    assert keys.seen == {age_key(1)} and not keys.earlier
 
 
 def test_keys_are_found_in_frames_and_not_in_other_values():

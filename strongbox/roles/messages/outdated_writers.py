@@ -1,0 +1,84 @@
+"""Finds the writers that go on encrypting for former key holders after a change. Pure.
+
+Such records are normal until the writers have restarted, and timestamps are a producer's own. So a
+record counts only if it has arrived since a verification that saw the change in its partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.messages.former_holders import list_former_holders_of_key
+from strongbox.roles.messages.host.key_survey import KeySpan, PartitionKeys
+from strongbox.roles.messages.offboarding import describe_update
+from strongbox.roles.messages.recipient_history import compute_age_key_version
+from strongbox.roles.messages.recipients_without_reader import KnownReaders
+from strongbox.roles.messages.settings import MessagesSettings
+from strongbox.roles.messages.stored_keys import StoredKeys
+
+
+def find_outdated_writers(known: KnownReaders, stored: StoredKeys) -> list[str]:
+    """Return a finding for each topic and writer with a new record for a former key holder."""
+    if stored.previous is None:
+        return []
+    earlier = {it.offsets[:3]: it for it in stored.previous.partitions}
+    topics: dict[str, list[PartitionKeys]] = {}
+    for partition in stored.partitions:
+        topics.setdefault(partition.offsets.topic, []).append(partition)
+    findings = []
+    for topic, partitions in sorted(topics.items()):
+        name = known.settings.find_declaration_name(topic)
+        if not name or known.settings.source_topic_of_mirror(topic) != topic:
+            continue
+        if stored.revisions.get(name) != stored.previous.revisions.get(name):
+            continue  # writers were given other settings meanwhile, if only for a time
+        current = _name_current_key(known.settings, name)
+        updated = {span.writer for it in partitions for span in it.spans if span.key == current}
+        late = {
+            (span.writer, span.key)
+            for it in partitions
+            if (before := earlier.get(it.offsets[:3]))
+            for span in _list_late_spans(before, it, current, updated)
+        }
+        for writer, key in sorted(late):
+            if holders := list_former_holders_of_key(known, topic, key):
+                is_declared = writer in known.settings.topics[name].writers
+                findings.append(_describe(topic, writer if is_declared else "", holders))
+    return [*dict.fromkeys(findings)]
+
+
+def _name_current_key(settings: MessagesSettings, name: str) -> str:
+    """Return the key of a declaration's new records, as a survey names it."""
+    key = settings.topics[name].keys[0]
+    scheme, _, key_id = key.partition(":")
+    if scheme != "age":
+        return key
+    return f"{key},{compute_age_key_version(settings.age_recipients[key_id])}"
+
+
+def _list_late_spans(
+    before: PartitionKeys, now: PartitionKeys, current: str, updated: Collection[str]
+) -> Iterator[KeySpan]:
+    """Yield the spans of other keys that have grown since the change to *current* was seen.
+
+    :param updated: the writers that have a record with that key in the topic by now.
+    """
+    for span in now.spans:
+        if not span.writer or span.key == current or span.last < before.offsets.end:
+            continue
+        # A record from before the other key's time does not show a change back.
+        began = min((it.first for it in before.spans if it.key == span.key), default=-1)
+        changed = {it.writer for it in before.spans if it.key == current and it.last > began} - {""}
+        has_just_restarted = span.writer in updated and span.writer not in changed
+        if changed and not has_just_restarted:
+            yield span
+
+
+def _describe(topic: str, writer: str, holders: list[str]) -> str:
+    fix = f"{describe_update([writer])}, on all its instances" if writer else "find its producer"
+    return (
+        f"since the previous verification, {writer or 'an undeclared writer'} has written a record "
+        f"to {topic} that {abbreviate(holders)} can decrypt: {fix}. This clears when no such "
+        "record arrives between two verifications"
+    )
