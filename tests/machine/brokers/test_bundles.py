@@ -269,7 +269,9 @@ def test_readers_bundle_serves_admin_clients_and_never_writes_without_idempotenc
     access(broker, "change", writes)
     with pytest.raises(KafkaException, match="Erroneous state"):
         Producer(settings).produce("watched", b"refused")
-    assert run_kcat(file, "-P", "-t", "watched").returncode == 1
+    kcat = run_kcat(file, "-P", "-t", "watched")
+    assert kcat.returncode == 1  # docs/troubleshooting.md quotes its error
+    assert re.search(r"init_transactions\(\): .*Transactional Id authorization failed", kcat.stderr)
     for checked, code, label in ((file, 1, "FAIL"), (file.with_stem("client"), 0, "note")):
         result, output = check(checked, "--topic", "watched")
         assert result == code and f"{label}  {file}: it is from a reader's bundle" in output
