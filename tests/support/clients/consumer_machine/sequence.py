@@ -294,6 +294,7 @@ class Sequence:
         partitions = [item.partition for item in items]
         self.history.append(("revoked", partitions))
         self._model.lose_positions(partitions)
+        self._model.exact.clear()  # librdkafka may repeat records of the partitions that stay
         with suppress(KafkaException):
             if self._on_revoke == "commit":
                 await _resolve(consumer.commit(asynchronous=False))
