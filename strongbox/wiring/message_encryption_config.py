@@ -256,7 +256,7 @@ def record_recipients(cluster: Cluster) -> Path | None:
     try:
         has_changed = recipient_history.record_audiences(anchor, settings)
     except TrustError as error:
-        print_advice(f"warning: the age recipients were not recorded: {error}", err=True)
+        _warn_of_history(error)
         return None
     return recipient_history.locate_history(anchor) if has_changed else None
 
@@ -265,8 +265,13 @@ def has_unrecorded_recipients(cluster: Cluster) -> bool:
     settings = cluster.message_encryption_settings
     try:
         return bool(recipient_history.list_new_lines(_locate_anchor(cluster), settings))
-    except TrustError:
-        return True  # `record_recipients` then warns of it
+    except TrustError as error:
+        _warn_of_history(error)
+        return False
+
+
+def _warn_of_history(error: TrustError) -> None:
+    print_advice(f"warning: the age recipients were not recorded: {error}", err=True)
 
 
 def load_known_readers(cluster: Cluster) -> KnownReaders:

@@ -164,10 +164,9 @@ def _describe_unexplained(known: KnownReaders, reported: Collection[str]) -> lis
     for name, audience in list_declared_audiences(known.settings).items():
         key = known.settings.topics[name].keys[0]
         recipients, readers = len(audience.recipients), len(readers_by_key[key])
-        # A key needs one recipient even without a reader.
-        if key not in reported and not audience.holders and recipients > max(readers, 1):
+        if key not in reported and not audience.holders and recipients > readers:
             lines[key] = (
-                f"{_name_setting(key)} has {recipients} unnamed recipients for "
+                f"{_name_setting(key)} has {count_with_noun(recipients, 'unnamed recipient')} for "
                 f"{count_with_noun(readers, 'reader')}, so one may be a former reader's: remove "
                 "it, or name each after its holder, as `strongbox help messages` shows"
             )

@@ -49,6 +49,20 @@ _NOT_DECRYPTING = (
     r"(?:org\.apache\.kafka|org\.springframework|io\.confluent)\.(?!.*\.Byte).*",
     "it does not decrypt, so the application would commit records that it cannot read",
 )
+_GUARD_CHECK = "strongbox.messages.PlaintextGuardCheck"
+# The bundle appends that check to the common list, but cannot to a producer's own.
+_WITHOUT_GUARD_CHECK = (
+    (
+        r"spring\.kafka\.properties\.metric\.reporters",
+        "",
+        f"it makes an empty item before {_GUARD_CHECK}, which Kafka refuses",
+    ),
+    (
+        r"spring\.kafka\.producer\.properties\.metric\.reporters",
+        f"(?!.*{re.escape(_GUARD_CHECK)}).*",
+        f"it drops {_GUARD_CHECK}",
+    ),
+)
 
 
 def find_unsafe_settings(path: Path, data: bytes, bundle: Mapping[str, str]) -> dict[str, str]:
@@ -64,6 +78,8 @@ def find_unsafe_settings(path: Path, data: bytes, bundle: Mapping[str, str]) -> 
     }
     decrypting = convert_spring_properties(bundle).get("value.deserializer")
     rules = [*_UNSAFE]
+    if any(_GUARD_CHECK in value for value in bundle.values()):
+        rules += _WITHOUT_GUARD_CHECK
     if decrypting and not any(decrypting in value for value in own.values()):
         rules.append(_NOT_DECRYPTING)
     return {

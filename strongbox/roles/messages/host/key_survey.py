@@ -38,6 +38,7 @@ _HEADER_START = b"\xf8SB\x01"
 _TEXTS_AT, _TEXTS, _MAX_CACHED_HEADERS = 23, 6, 4096
 _TEXTS_END = 1024  # no valid header has a text beyond this
 _MAX_VALUE_BYTES = 32 << 20  # of one fetch, whose batches can expand to gigabytes
+_BYTES_PER_RECORD = 100  # in memory, beside its value
 
 
 class KeySpan(NamedTuple):
@@ -110,7 +111,7 @@ def _limit_batches(batches: Iterable[Batch]) -> Iterator[Batch]:
     size = 0
     for batch in batches:
         yield batch
-        size += sum(len(value) for _, value in batch.values)
+        size += sum(len(value) + _BYTES_PER_RECORD for _, value in batch.values)
         if size >= _MAX_VALUE_BYTES:
             return
 

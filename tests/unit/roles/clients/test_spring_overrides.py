@@ -19,6 +19,7 @@ BUNDLE = {
     "ssl.endpoint.identification.algorithm": "https",
     "acks": "all",
     "linger.ms": "5",
+    "metric.reporters": "a.JmxReporter,strongbox.messages.PlaintextGuardCheck",
     "value.deserializer": "strongbox.messages.DecryptingDeserializer",
 }
 HOSTNAME = "ssl.endpoint.identification.algorithm"
@@ -112,6 +113,8 @@ def test_setting_that_takes_effect_or_repeats_the_bundles_passes(check, suffix, 
     ("suffix", "text", "effect"),
     [
         ("properties", "spring.kafka.security.protocol=PLAINTEXT", "turns TLS off"),
+        ("properties", "spring.kafka.properties.metric.reporters=", "an empty item"),
+        ("properties", "spring.kafka.producer.properties.metric.reporters=a.B", "it drops"),
         ("yml", "spring.kafka.admin.properties:\n  security.protocol: sasl_plaintext", "TLS off"),
         ("properties", f"spring.kafka.producer.properties.{HOSTNAME}=", "hostname verification"),
         ("yml", f"---\nspring.kafka.properties:\n  {HOSTNAME}:", "hostname verification"),

@@ -51,7 +51,7 @@ HONEST = {
     "names explain the rest": [("billing audit", "b safe"), ("billing", ONE | {"safe": "safe"})],
     "reader of another topic": [("billing", BOTH, "orders", {"cards": "audit"})],
 }
-NEED_NAMES = {"two keys for a time", "shared identity replaced", "escrow"}
+NEED_NAMES = {"two keys for a time", "shared identity replaced", "escrow", "escrow alone"}
 UNEXPLAINED = {
     "left before the history began": [("billing", "b a")],
     "hidden by a rotation": [("billing audit", "b a"), ("billing", "b a"), ("billing", "b2 a")],
@@ -121,6 +121,12 @@ def test_plain_list_with_more_recipients_than_readers_does_not_pass(folder, case
     assert line.startswith(
         "messages_age_recipients['orders'] has 2 unnamed recipients for 1 reader"
     )
+
+
+def test_unnamed_recipient_without_any_reader_does_not_pass(folder):
+    assert find(folder, ("", "a")) == []
+    (line,) = evaluate_recipients(folder.known).unknown
+    assert "has 1 unnamed recipient for 0 readers" in line
 
 
 def test_reader_that_never_had_a_recipient_is_cleared_as_the_finding_says(folder):
