@@ -1,6 +1,6 @@
 """Measures messages per second on one core, compared with the AWS Encryption SDK and Tink.
 
-Run ``python bench.py`` with `aws-encryption-sdk` and `tink` installed; a missing library is
+Run ``python bench.py`` with `aws-encryption-sdk`, `six` and `tink`; a missing library is
 skipped. It counts CPU time, so other load has little effect. All wrapping keys are local, so the
 latency of a key service is excluded, although Tink would call it for each message.
 The consumers read from librdkafka's mock broker, whose threads and librdkafka's are not counted.
