@@ -131,6 +131,9 @@ class ExamplesTest {
                 assertEquals(ORDER, captureOutput(() -> main(example(text), new String[0], 0)));
                 break;
             case "properties of Spring":
+                if (text.contains("ErrorHandlingDeserializer")) {
+                    break; // it needs Spring, with which test_spring_boot.py runs it
+                }
                 exchange(
                         properties(
                                 text.replaceAll("spring.kafka.\\w+.", "")
