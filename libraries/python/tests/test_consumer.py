@@ -289,12 +289,19 @@ def test_commit_in_a_loop_covers_only_the_records_so_far(topic: Topic, start: An
         assert topic.committed() == number
 
 
-@pytest.mark.parametrize("loop", ["plain", "kept generator", "nested", "cleared"])
+@pytest.mark.parametrize(
+    "loop", ["plain", "kept generator", "nested", "cleared", "retried", "after a reset"]
+)
 def test_records_that_a_failed_loop_has_not_reached_are_returned_again(
     topic: Topic, start: Any, loop: str
 ) -> None:
     topic.send(b"a", b"b", b"c", b"d", b"e")
-    consumer = start()
+    consumer = start({"auto.commit.interval.ms": 600_000})
+    if loop == "after a reset":
+        assert consumer.poll(30).value() == b"a"
+        consumer.store_offsets(offsets=[TopicPartition("orders", 0, 50)])
+        client = vars(consumer).get("_consumer", consumer)._delivery._client
+        client.seek(TopicPartition("orders", 0, 0))  # as its own reset of the offset does
     batch = consumer.consume(4, 30)
     records = (it for it in batch if not it.error()) if loop == "kept generator" else batch
     with suppress(ConnectionError):
@@ -305,6 +312,10 @@ def test_records_that_a_failed_loop_has_not_reached_are_returned_again(
                 raise ConnectionError
     if loop == "cleared":
         batch.clear()
+    if loop == "retried":  # exceptions that are kept end their loops late, the older one first
+        attempts = [iter(batch), iter(batch)]
+        assert [(next(it), next(it))[1].value() for it in attempts] == [b"b", b"b"]
+        del attempts[0], attempts[0]
     assert _values(consumer.consume(2, 30)) == [b"c", b"d"]
     consumer.close()
     assert topic.committed() == 2

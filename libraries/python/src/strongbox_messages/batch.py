@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any
+
+
+@dataclass(eq=False, slots=True)
+class _Loop:
+    records: list[Any]  # as the loop found them; the application may change its list
+    reached: int = 0
 
 
 class Batch(list[Any]):
@@ -13,28 +20,27 @@ class Batch(list[Any]):
     reached all records.
     """
 
-    _order: Sequence[Any] = ()  # as the latest loop found it; the application may change its list
-    _reached = 0
-    _was_completed = False
-    running_loops = 0
+    running_loops: tuple[_Loop, ...] = ()  #: the outermost one first
     is_exhausted = False  #: the latest loop has run to its end
+    _last_loop: _Loop | None = None
+    _was_completed = False
 
     def __iter__(self) -> Iterator[Any]:
-        outer_loop = self._order, self._reached
-        self._order, self.is_exhausted = self[:], False
-        self.running_loops += 1
+        loop = _Loop(self[:])
+        self.running_loops, self.is_exhausted = (*self.running_loops, loop), False
         try:
-            for self._reached, record in enumerate(super().__iter__(), 1):
+            for loop.reached, record in enumerate(super().__iter__(), 1):
                 yield record
-            if self.running_loops == 1:
+            if self.running_loops == (loop,):
                 self._was_completed = self.is_exhausted = True
         finally:  # also when a loop is left, as by `break` or an exception
-            self.running_loops -= 1
-            if self.running_loops:
-                self._order, self._reached = outer_loop
+            self._last_loop = loop
+            self.running_loops = tuple(it for it in self.running_loops if it is not loop)
 
     def list_unreached(self) -> Sequence[Any]:
         """Return the records after the current one of a loop that is running, or was left."""
-        if self._was_completed and not self.running_loops:
+        if running := self.running_loops:
+            return running[0].records[running[0].reached :]
+        if self._was_completed or self._last_loop is None:
             return ()
-        return self._order[self._reached :]
+        return self._last_loop.records[self._last_loop.reached :]

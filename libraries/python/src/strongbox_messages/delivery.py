@@ -80,7 +80,7 @@ class Delivery:
         self._held: deque[Any] = deque()
         self._unfinished: list[Any] = []
         self._batch = Batch()  # the last one with a record
-        self._has_named_since_batch = False
+        self._named_since_batch: dict[_Partition, int] = {}
         # By partition: where the client continues if no record is held or unfinished, the last
         # record that failed, and the highest offset that the application stored or committed.
         self._next: dict[_Partition, int] = {}
@@ -131,12 +131,13 @@ class Delivery:
         """Return the records for the application, except those rewound since `list_held`."""
         self.is_returning = True
         batch, held = Batch(), self._held
+        named: dict[_Partition, int] = {}
         for record, key, value in decoded:
             if not held or held[0] is not record:
                 break
             if record.error() is None:
                 self._unfinished.append(record)  # first, as a signal's handler may raise anywhere
-                self._batch, self._has_named_since_batch = batch, False
+                self._batch, self._named_since_batch = batch, named
                 record.set_key(key)
                 record.set_value(value)
             batch.append(held.popleft())
@@ -156,7 +157,7 @@ class Delivery:
 
     def finish_exhausted_batch(self) -> None:
         """Finish the last poll's records if the application has looped over all, and named none."""
-        is_in_doubt = self._has_named_since_batch or self.is_returning or self._is_closing
+        is_in_doubt = self._named_since_batch or self.is_returning or self._is_closing
         if self._batch.is_exhausted and not is_in_doubt:
             self._finish()
 
@@ -245,7 +246,7 @@ class Delivery:
         self._is_closing, self._was_interrupted = True, False
         for record in reversed(self._unfinished):
             partition = _partition_of(record)
-            if record.offset() >= self._named.get(partition, 0):
+            if record.offset() >= self._named_since_batch.get(partition, 0):
                 self._held.appendleft(record)
             else:
                 self._next[partition] = max(self._next.get(partition, 0), record.offset() + 1)
@@ -289,7 +290,7 @@ class Delivery:
         """Return the unfinished records that the application has neither reached nor named."""
         if not (unreached := self._batch.list_unreached()):
             return []
-        identities, named = {*map(id, unreached)}, self._named
+        identities, named = {*map(id, unreached)}, self._named_since_batch
         records = (it for it in self._unfinished if id(it) in identities)
         return [it for it in records if it.offset() >= named.get(_partition_of(it), 0)]
 
@@ -353,8 +354,7 @@ class Delivery:
         named = {(it.topic, it.partition): it.offset for it in offsets or () if it.offset >= 0}
         if message is not None:
             named[_partition_of(message)] = message.offset() + 1
-        if named:
-            self._has_named_since_batch = True
+        self._named_since_batch |= named
         for partition, offset in named.items():
             self._named[partition] = max(offset, self._named.get(partition, 0))
             failed = self._failed.get(partition)
