@@ -105,7 +105,16 @@ def check_recipients(it: CheckInput) -> CheckResult:
     known = it.load_readers()
     declared, stored = evaluate_recipients(known), survey_keys(it, known)
     findings = [*declared.findings, *find_outdated_writers(known, stored)]
-    return replace(declared, findings=findings, baseline=stored.format_baseline())
+    unknown = [*declared.unknown]
+    if stored.problem:
+        unknown.append(f"the keys of the stored records could not be read: {stored.problem}")
+    evidence = declared.evidence
+    if unread := sum(it.unread for it in stored.group_by_topic().values()):
+        evidence = f"{evidence}; the keys of {unread:,} records have not been read yet"
+    baseline = stored.format_baseline()
+    return replace(
+        declared, findings=findings, unknown=unknown, evidence=evidence, baseline=baseline
+    )
 
 
 def survey_keys(it: CheckInput, known: KnownReaders) -> StoredKeys:

@@ -6,7 +6,7 @@ record counts only if it has arrived since a verification that saw the change in
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.messages.former_holders import list_former_holders_of_key
@@ -35,12 +35,16 @@ def find_outdated_writers(known: KnownReaders, stored: StoredKeys) -> list[str]:
             continue  # writers were given other settings meanwhile, if only for a time
         current = _name_current_key(known.settings, name)
         updated = {span.writer for it in partitions for span in it.spans if span.key == current}
+        pairs = [(earlier[it.offsets[:3]], it) for it in partitions if it.offsets[:3] in earlier]
         late = {
             (span.writer, span.key)
-            for it in partitions
-            if (before := earlier.get(it.offsets[:3]))
-            for span in _list_late_spans(before, it, current, updated)
+            for before, now in pairs
+            for span in _list_late_spans(before, now, current)
         }
+        for writer, key in [*late]:
+            was_updated = any(writer in _list_changed(before, key, current) for before, _ in pairs)
+            if writer in updated and not was_updated:  # it has only just been restarted
+                late.remove((writer, key))
         for writer, key in sorted(late):
             if holders := list_former_holders_of_key(known, topic, key):
                 is_declared = writer in known.settings.topics[name].writers
@@ -57,22 +61,19 @@ def _name_current_key(settings: MessagesSettings, name: str) -> str:
     return f"{key},{compute_age_key_version(settings.age_recipients[key_id])}"
 
 
-def _list_late_spans(
-    before: PartitionKeys, now: PartitionKeys, current: str, updated: Collection[str]
-) -> Iterator[KeySpan]:
-    """Yield the spans of other keys that have grown since the change to *current* was seen.
-
-    :param updated: the writers that have a record with that key in the topic by now.
-    """
+def _list_late_spans(before: PartitionKeys, now: PartitionKeys, current: str) -> Iterator[KeySpan]:
+    """Yield the spans of other keys that have grown since the change to *current* was seen."""
     for span in now.spans:
-        if not span.writer or span.key == current or span.last < before.offsets.end:
-            continue
-        # A record from before the other key's time does not show a change back.
-        began = min((it.first for it in before.spans if it.key == span.key), default=-1)
-        changed = {it.writer for it in before.spans if it.key == current and it.last > began} - {""}
-        has_just_restarted = span.writer in updated and span.writer not in changed
-        if changed and not has_just_restarted:
+        has_grown = span.writer and span.key != current and span.last >= before.offsets.end
+        if has_grown and _list_changed(before, span.key, current):
             yield span
+
+
+def _list_changed(partition: PartitionKeys, former: str, current: str) -> set[str]:
+    """Return the writers that have changed from one key to the other in a partition."""
+    # A record from before the former key's time does not show a change back.
+    began = min((it.first for it in partition.spans if it.key == former), default=-1)
+    return {it.writer for it in partition.spans if it.key == current and it.last > began} - {""}
 
 
 def _describe(topic: str, writer: str, holders: list[str]) -> str:

@@ -54,7 +54,7 @@ class StoredKeys:
 
     def group_by_topic(self) -> dict[str, TopicKeys]:
         topics: dict[str, TopicKeys] = {}
-        for offsets, spans, problem in self.partitions:
+        for offsets, spans, problem, _ in self.partitions:
             keys = topics.setdefault(offsets.topic, TopicKeys())
             keys.seen |= {it.key for it in spans if it.is_seen}
             keys.earlier |= {it.key for it in spans if not it.is_seen}
@@ -64,11 +64,11 @@ class StoredKeys:
 
     def format_baseline(self) -> list[str]:
         """Return a line ``NAME REVISIONS`` for each declaration, and one for each partition:
-        ``TOPIC ID NUMBER READ END FIRST:LAST:WRITER:KEY ...``.
+        ``TOPIC ID NUMBER READ END START FIRST:LAST:WRITER:KEY ...``.
         """
         lines = [f"{name} {count}" for name, count in self.revisions.items()]
-        for offsets, spans, _ in self.partitions:
-            words = [*map(str, offsets)]
+        for offsets, spans, _, log_start in self.partitions:
+            words = [*map(str, offsets), str(log_start)]
             words += (f"{it.first}:{it.last}:{it.writer}:{it.key}" for it in spans)
             lines.append(" ".join(words))
         return lines
@@ -101,7 +101,7 @@ def _is_plausible(partition: PartitionKeys, pattern: str) -> bool:
     offsets = partition.offsets
     return bool(
         re.fullmatch(pattern, offsets.topic)
-        and 0 <= offsets.start <= offsets.end
+        and 0 <= partition.log_start <= offsets.start <= offsets.end
         and re.fullmatch(r"[\w.-]+ [!-~]+", f"{offsets.topic} {offsets.topic_id}")
         and all(re.fullmatch(KEY_PATTERN, it.key) for it in partition.spans)
         and all(re.fullmatch(WRITER_PATTERN, it.writer) for it in partition.spans if it.writer)
@@ -118,12 +118,12 @@ def _parse_partitions(lines: Iterable[str]) -> list[PartitionKeys]:
     partitions = {}
     for line in lines:
         with suppress(ValueError):  # its partition is then read again
-            topic, topic_id, number, read, end, *words = line.split(" ")
+            topic, topic_id, number, read, end, log_start, *words = line.split(" ")
             fields = (word.split(":", 3) for word in words)
             spans = [
                 KeySpan(key, int(first), int(last), writer=writer)
                 for first, last, writer, key in fields
             ]
             offsets = OffsetRange(topic, topic_id, int(number), int(read), int(end))
-            partitions[offsets[:3]] = PartitionKeys(offsets, spans)
+            partitions[offsets[:3]] = PartitionKeys(offsets, spans, log_start=int(log_start))
     return [*partitions.values()]

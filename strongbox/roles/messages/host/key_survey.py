@@ -67,11 +67,13 @@ class PartitionKeys(NamedTuple):
     """:param offsets: from the first record that was not read yet, to the partition's end.
     :param spans: the keys of the records before those.
     :param problem: why the survey could not go on, other than for lack of time.
+    :param log_start: the partition's first offset.
     """
 
     offsets: OffsetRange
     spans: list[KeySpan]
     problem: str = ""
+    log_start: int = 0
 
 
 #: Returns some batches of a partition, from the start of a range on.
@@ -137,7 +139,9 @@ def read_keys(
                 waiting.append((reader, steps))
         except (OSError, ProtocolError) as error:
             reader.problem = str(error) or type(error).__name__
-    return [PartitionKeys(it.unread, [*it.spans.values()], it.problem) for it in readers]
+    return [
+        PartitionKeys(it.unread, [*it.spans.values()], it.problem, it.log_start) for it in readers
+    ]
 
 
 class _PartitionReader:
@@ -146,10 +150,11 @@ class _PartitionReader:
     def __init__(
         self, stored: OffsetRange, before: PartitionKeys | None, fetch: Fetch, seen: set[str]
     ) -> None:
-        self.unread, self.problem = stored, ""
+        self.unread, self.problem, self.log_start = stored, "", stored.start
         self.spans: dict[tuple[str, str], KeySpan] = {}  # by key and writer
         self._fetch, self._seen = fetch, seen
-        if before and before.offsets.start <= stored.end:  # or else it was truncated or restored
+        # Otherwise it was truncated or restored, and is read again.
+        if before and before.offsets.start <= stored.end and before.log_start <= stored.start:
             self.unread = stored._replace(start=max(stored.start, before.offsets.start))
             self.spans = {
                 (it.key, it.writer): it._replace(first=max(it.first, stored.start), is_seen=False)

@@ -8,8 +8,10 @@ from strongbox_messages.session_header import SessionHeader
 from strongbox.engine.call_format import HostCallError
 from strongbox.protocol.record_batches import Batch
 from strongbox.roles.messages import checks
-from strongbox.roles.messages.host.key_survey import read_keys
+from strongbox.roles.messages.host.key_survey import KeySpan, PartitionKeys, read_keys
 from strongbox.roles.messages.host.plaintext_search import OffsetRange
+from strongbox.roles.messages.outdated_writers import find_outdated_writers
+from strongbox.roles.messages.stored_keys import StoredKeys
 from tests.support.roles.messages.readers import Readers
 
 BOTH, ONE = {"billing": "b", "audit": "a"}, {"billing": "b"}
@@ -62,7 +64,7 @@ class Cluster:
                 "kafka1", known.settings, "", (), None, lambda _: self.baseline, lambda: known
             )
         )
-        self.baseline = result.baseline
+        self.baseline, self.result = result.baseline, result
         return result.findings
 
 
@@ -106,8 +108,32 @@ def test_record_is_found_after_retention_and_a_failed_survey(cluster, new):
     cluster.write(cluster.old, new)
     cluster.is_down = True
     assert cluster.verify() == []
+    assert "could not be read: it is down" in cluster.result.unknown[0]
     cluster.is_down = False
     assert len(cluster.verify()) == 1
+
+
+def test_records_that_a_restore_brings_back_are_read_again(cluster, new):
+    cluster.start = 2
+    cluster.verify()
+    assert cluster.old not in " ".join(cluster.baseline)
+    cluster.start = 0
+    cluster.verify()
+    assert cluster.old in " ".join(cluster.baseline)
+
+
+def test_old_instance_with_a_partition_of_its_own_is_named(cluster, new):
+    def survey(end):
+        shared = [KeySpan(cluster.old, 0, end - 2, True, "shop"), KeySpan(new, 3, 4, True, "till")]
+        spans = [shared, [KeySpan(new, 3, end - 1, True, "shop")]]
+        return [
+            PartitionKeys(OffsetRange("orders", "id", number, end, end), items)
+            for number, items in enumerate(spans)
+        ]
+
+    stored = StoredKeys(survey(20), previous=StoredKeys(survey(10)))
+    (line,) = find_outdated_writers(cluster.folder.known, stored)
+    assert "shop has written" in line
 
 
 def test_rolling_restarts_of_one_writer_after_another_pass(cluster):
@@ -134,6 +160,7 @@ def test_records_that_are_only_read_late_pass(cluster):
     cluster.write(new, *[cluster.old] * 9, new)
     cluster.fetches = 6
     assert cluster.verify() == []
+    assert "records have not been read yet" in cluster.result.evidence
     cluster.fetches = 100
     assert cluster.verify() == []
 
