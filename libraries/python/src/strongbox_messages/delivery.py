@@ -87,6 +87,7 @@ class Delivery:
         self._failed: dict[_Partition, Any] = {}
         self._named: dict[_Partition, int] = {}
         self._was_interrupted = self._is_closing = False
+        self._rewinding: Collection[_Partition] = ()  # left over if an exception ends `_rewind`
         #: True from `deliver` until the consumer, as its last act, returns the records. Should a
         #: signal's handler raise before that, the application has not got them.
         self.is_returning = False
@@ -298,6 +299,7 @@ class Delivery:
         """Fetch the record again that an exception in `fetch` may have cost."""
         if not self._was_interrupted:
             return
+        self._rewind(self._rewinding)
         assignment = self._client.assignment()
         fetched = [it for it in chain(self._unfinished, self._held) if it.error() is None]
         expected = self._next | {_partition_of(it): it.offset() + 1 for it in fetched}
@@ -385,10 +387,12 @@ class Delivery:
 
     def _rewind(self, partitions: Collection[_Partition], earlier: Sequence[Any] = ()) -> None:
         """Have the client fetch these partitions' held records again, and the *earlier* ones."""
+        self._rewinding = partitions
         for partition, offset in _find_first_offsets(chain(earlier, self._held)).items():
             if partition in partitions:
                 self._seek_back(partition, offset)
         self._drop_held(partitions)
+        self._rewinding = ()
 
     def _seek_back(self, partition: _Partition, offset: int) -> None:
         self._next[partition] = offset
