@@ -6,7 +6,7 @@ record counts only if it has arrived since a verification that saw the change in
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.messages.former_holders import list_former_holders_of_key
@@ -34,18 +34,7 @@ def find_outdated_writers(known: KnownReaders, stored: StoredKeys) -> list[str]:
         if stored.revisions.get(name) != stored.previous.revisions.get(name):
             continue  # writers were given other settings meanwhile, if only for a time
         current = _name_current_key(known.settings, name)
-        updated = {span.writer for it in partitions for span in it.spans if span.key == current}
-        pairs = [(earlier[it.offsets[:3]], it) for it in partitions if it.offsets[:3] in earlier]
-        late = {
-            (span.writer, span.key)
-            for before, now in pairs
-            for span in _list_late_spans(before, now, current)
-        }
-        for writer, key in [*late]:
-            was_updated = any(writer in _list_changed(before, key, current) for before, _ in pairs)
-            if writer in updated and not was_updated:  # it has only just been restarted
-                late.remove((writer, key))
-        for writer, key in sorted(late):
+        for writer, key in _find_late_writers(partitions, earlier, current):
             if holders := list_former_holders_of_key(known, topic, key):
                 is_declared = writer in known.settings.topics[name].writers
                 findings.append(_describe(topic, writer if is_declared else "", holders))
@@ -59,6 +48,22 @@ def _name_current_key(settings: MessagesSettings, name: str) -> str:
     if scheme != "age":
         return key
     return f"{key},{compute_age_key_version(settings.age_recipients[key_id])}"
+
+
+def _find_late_writers(
+    partitions: list[PartitionKeys],
+    earlier: Mapping[tuple[str, str, int], PartitionKeys],
+    current: str,
+) -> Iterator[tuple[str, str]]:
+    """Yield each writer of a topic with a key that it has used too late, in sorted order."""
+    updated = {span.writer for it in partitions for span in it.spans if span.key == current}
+    pairs = [(earlier[it.offsets[:3]], it) for it in partitions if it.offsets[:3] in earlier]
+    spans = (span for before, now in pairs for span in _list_late_spans(before, now, current))
+    for writer, key in sorted({(span.writer, span.key) for span in spans}):
+        was_updated = any(writer in _list_changed(before, key, current) for before, _ in pairs)
+        has_just_restarted = writer in updated and not was_updated
+        if not has_just_restarted:
+            yield writer, key
 
 
 def _list_late_spans(before: PartitionKeys, now: PartitionKeys, current: str) -> Iterator[KeySpan]:
