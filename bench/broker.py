@@ -1,6 +1,6 @@
 """Measure the broker as strongbox deploys it, beside stock Kafka with TLS. Needs root.
 
-    python -m bench.broker [--only latency|distance|partitions|durability] [--rounds 3]
+    python -m bench.broker [--only latency|distance|partitions] [--rounds 3]
                            [--warm-up 120] [--rate MESSAGES] [--partitions COUNT ...]
                            [--compare PROPERTY=VALUE ...]
 
@@ -8,10 +8,10 @@ Runs Kafka 4.4 without a lab, and writes up to 30 GB to /var/tmp. Each part star
 each on its own XFS volume, without LUKS.
 
 strongbox's brokers have its properties, classes, audit log and metrics. Stock brokers have the same
-JVM options, mTLS and ACLs, and Kafka's defaults for flushing and socket buffers. Except for
-durability, all acknowledge from memory. --compare adds strongbox brokers with that kafka_config.
-Clients are librdkafka, with acks=all and uncompressed
-JSON messages of 1 KiB, and one producer for every 200 partitions.
+JVM options, mTLS and ACLs, and Kafka's defaults for flushing and socket buffers. All acknowledge
+from memory: bench.durability measures the default. --compare adds strongbox brokers with that
+kafka_config. Clients are librdkafka, with acks=all and uncompressed JSON messages of 1 KiB, and one
+producer for every 200 partitions.
 
 Latency: --rate (1,000) messages a second to random partitions, from at least five producers that do
 not linger: ten partitions with two replicas, then --partitions (1,000) with one. A latency runs from
@@ -28,13 +28,6 @@ Partitions: --rate (500) messages a second to --partitions (10, 1,000 and 4,000)
 variants run at the same time. A round lasts 30 seconds and ends with a sync, as the kernel's
 writeback has that period. Disk writes are the volume's write requests. One more stock variant
 flushes every second.
-
-Durability: strongbox's default, and stock Kafka with log.flush.interval.messages=1, beside
-strongbox acknowledging from memory. All have the replica fetchers that `strongbox new` chooses. Ten
-and --partitions (1,000) partitions with two replicas, and producers with a bundle's settings. For
-librdkafka and for Java, a round has the latency at --rate (1,000), and the rate at full speed.
-librdkafka sends 200 messages at a time to each of ten partitions, or 2,000 at a time to
-random ones of many. Java keeps 2,000 messages to random partitions unacknowledged.
 
 CPU time is that of the brokers that hold the partitions, without their JIT compiler threads and
 without the kernel's writeback. Idle is the share of the whole machine. Except for latency, figures
@@ -63,15 +56,12 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-from bench.broker_work import Meter, make_orders
+from bench.broker_work import Meter, make_orders, mount_volume
 from bench.delayed_loopback import enter_own_network, round_trip
-from bench.figures import format_ratio, table
+from bench.figures import format_ratio, percentile, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.clients.client_bundle import JAVA_WRITE_SETTINGS, LIBRDKAFKA_WRITE_SETTINGS
-from strongbox.services.sizing import choose_replica_fetchers
 from tests.support.local.local_cluster import LocalCluster
-from tests.support.local.software import jars
 
 _PARTITIONS_PER_TOPIC = 10
 # librdkafka visits all its partitions for each request, and would be the bottleneck.
@@ -81,8 +71,6 @@ _MIN_TIMED_PRODUCERS = 5
 _ROUND_S, _TIMEOUT_S = 30, 120
 # A turn's lead-in is not counted: the flush begins up to a second after the first message.
 _LEAD_IN_S, _TURN_S = 1, 15
-_DURABILITY_TURN_S = 4
-_DURABILITY_RATE = "Messages/s"
 # The JIT compiler optimises a method only after thousands of calls.
 _WARM_UP_RATE = 2000
 # The default messages per second. The second is lower, as its variants run at the same time.
@@ -104,7 +92,6 @@ class _Setup:
     name: str
     is_stock: bool
     properties: Mapping[str, str] = field(default_factory=dict)
-    is_durable: bool = False
 
 
 _STOCK = _Setup("Stock Kafka", is_stock=True)
@@ -124,14 +111,6 @@ _STOCK_WITH_FLUSH = _Setup(
     # Without the scheduler's interval, Kafka never looks at flush.ms.
     properties={"log.flush.interval.ms": "1000", "log.flush.scheduler.interval.ms": "1000"},
 )
-_FETCHERS = {name: str(count) for name, count in choose_replica_fetchers(brokers=2).items()}
-_FROM_MEMORY = _Setup("strongbox, from memory", is_stock=False, properties=_FETCHERS)
-_DURABLE = _Setup("strongbox", is_stock=False, properties=_FETCHERS, is_durable=True)
-_DURABLE_STOCK = _Setup(
-    "Stock, `flush.messages=1`",
-    is_stock=True,
-    properties={**_STOCK_WITH_BUFFERS.properties, **_FETCHERS, "log.flush.interval.messages": "1"},
-)
 
 
 class _Variant:
@@ -143,7 +122,7 @@ class _Variant:
         self.name, self._cluster = setup.name, cluster
         self._volume = folder / f"broker{number}"
         for broker_id in range(number, number + replicas):
-            _mount_volume(cluster, folder / f"broker{broker_id}")
+            mount_volume(cluster, folder / f"broker{broker_id}", 32 << 10)
         self.brokers = [
             cluster.start_broker(
                 broker_id,
@@ -151,7 +130,7 @@ class _Variant:
                 is_stock=setup.is_stock,
                 properties=setup.properties if setup.is_stock else {},
                 kafka_config={} if setup.is_stock else setup.properties,
-                kafka_allow_acks_from_memory=not setup.is_durable,
+                kafka_allow_acks_from_memory=True,
             )
             for broker_id in range(number, number + replicas)
         ]
@@ -171,30 +150,11 @@ class _Variant:
         self._cluster.create_topics(self.leader, names, _PARTITIONS_PER_TOPIC)
         self.topics += names
 
-    def create_wide_topic(self, partitions: int) -> str:
-        """Create one topic with this many replicated partitions, and return its name."""
-        name, config = f"wide-{self.leader.id}-{partitions}", {"min.insync.replicas": "2"}
-        self._cluster.create_topics(self.leader, [name], partitions, self.brokers[1:], config)
-        return name
-
     def sync_and_count_writes(self) -> int:
         subprocess.run(["sync", "--file-system", self._volume], check=True)
         device = self._volume.stat().st_dev
         counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
         return int(counters.split()[4])
-
-
-def _mount_volume(cluster: LocalCluster, target: Path) -> None:
-    image = target.with_suffix(".img")
-    target.mkdir()
-    subprocess.run(["truncate", "--size", "32G", image], check=True)
-    subprocess.run(["mkfs.xfs", "-q", image], check=True)
-    # Direct I/O, or a flush would copy its data into a second page cache.
-    attach = ["losetup", "--find", "--show", "--direct-io=on", str(image)]
-    device = subprocess.check_output(attach, text=True).strip()
-    cluster.callback(subprocess.run, ["losetup", "--detach", device], check=True)
-    subprocess.run(["mount", "-o", "noatime", device, target], check=True)
-    cluster.callback(subprocess.run, ["umount", target], check=True)
 
 
 class _Sender:
@@ -205,13 +165,11 @@ class _Sender:
         variant: _Variant,
         topics: Sequence[str],
         min_producers: int = 1,
-        width: int = _PARTITIONS_PER_TOPIC,
         settings: Mapping[str, object] | None = None,
     ) -> None:
-        """:param width: the partitions of each topic."""
         self._errors: list[KafkaError] = []
         self._messages = itertools.cycle(make_orders())
-        self.partitions = [*itertools.product(topics, range(width))]
+        self.partitions = [*itertools.product(topics, range(_PARTITIONS_PER_TOPIC))]
         defaults = {
             "queue.buffering.max.kbytes": 32 << 10,  # as Java's producer
             "delivery.report.only.error": True,
@@ -254,19 +212,13 @@ class _Sender:
 class _TimedSender(_Sender):
     """Producers that send each message at once, and time it."""
 
-    def __init__(
-        self,
-        variant: _Variant,
-        topics: Sequence[str],
-        width: int = _PARTITIONS_PER_TOPIC,
-        settings: Mapping[str, object] | None = None,
-    ) -> None:
+    def __init__(self, variant: _Variant, topics: Sequence[str]) -> None:
         timed = {
             "linger.ms": 0,
             "socket.nagle.disable": True,
             "delivery.report.only.error": False,
         }
-        super().__init__(variant, topics, _MIN_TIMED_PRODUCERS, width, timed | dict(settings or {}))
+        super().__init__(variant, topics, _MIN_TIMED_PRODUCERS, timed)
 
     def time_messages(self, rate: int, seconds: float) -> list[float]:
         """Send on a fixed schedule, whether or not earlier messages are acknowledged.
@@ -350,7 +302,7 @@ def _compare_latencies(
         for name in order:
             turn = _take_latency_turn(senders[name], meters[name], options.rate or _LATENCY_RATE)
             turns[name].append(turn)
-            p99 = _percentile(turn.latencies, _PERCENTILES["p99"])
+            p99 = percentile(turn.latencies, _PERCENTILES["p99"])
             say(f"{name}: p99 {p99:.1f} ms, {turn.figures['Idle, %']:.0f}% idle")
         order.reverse()
     return turns
@@ -472,111 +424,6 @@ def _measure_partitions(variants: Sequence[_Variant], options: argparse.Namespac
     return _format_medians("Partitions", results, ["CPU, % of a core"])
 
 
-class _LibrdkafkaCase:
-    """librdkafka's producers for one variant's topic. They send a request for each partition."""
-
-    def __init__(self, variant: _Variant, topic: str, partitions: int) -> None:
-        self._is_wide = partitions != _PARTITIONS_PER_TOPIC
-        settings = LIBRDKAFKA_WRITE_SETTINGS
-        self._timed = _TimedSender(variant, [topic], partitions, settings)
-        self._fast = _Sender(variant, [topic], width=partitions, settings=settings)
-
-    def time_messages(self, rate: int) -> list[float]:
-        return self._timed.time_messages(rate, _DURABILITY_TURN_S)
-
-    def measure_rate(self) -> float:
-        start, count = time.monotonic(), 0
-        while time.monotonic() - start < _DURABILITY_TURN_S:
-            if self._is_wide:
-                for topic, partition in random.choices(self._fast.partitions, k=2000):
-                    self._fast.send(topic, partition)
-                self._fast.finish()
-            else:
-                for topic, partition in self._fast.partitions:
-                    self._fast.send(topic, partition, 200)
-            count += 2000
-        self._fast.finish()
-        return count / (time.monotonic() - start)
-
-
-class _JavaCase:
-    """Java's producer for one variant's topic. It sends one request for all partitions."""
-
-    def __init__(self, variant: _Variant, topic: str, jvm: subprocess.Popen[str]) -> None:
-        self._topic, self._jvm = topic, jvm
-        client = variant.client
-        self._settings = JAVA_WRITE_SETTINGS | {
-            "bootstrap.servers": client["bootstrap.servers"], "security.protocol": "SSL",
-            "ssl.keystore.type": "PEM", "ssl.keystore.location": client["ssl.key.location"],
-            "ssl.truststore.type": "PEM", "ssl.truststore.location": client["ssl.ca.location"],
-        }  # fmt: skip
-
-    def time_messages(self, rate: int) -> list[float]:
-        return self._run(rate)
-
-    def measure_rate(self) -> float:
-        return self._run(0)[0]
-
-    def _run(self, rate: int) -> list[float]:
-        assert self._jvm.stdout
-        settings = map("=".join, self._settings.items())
-        print(self._topic, _DURABILITY_TURN_S, rate, *settings, file=self._jvm.stdin, flush=True)
-        for line in self._jvm.stdout:
-            if line.startswith("result "):  # the others are Kafka's log
-                return [float(word) for word in line.split()[1:]]
-        raise SystemExit("Java's producer has failed")
-
-
-_DurabilityCase = _LibrdkafkaCase | _JavaCase
-
-
-def _take_durability_turn(name: str, case: _DurabilityCase, rate: int) -> _Figures:
-    os.sync()  # no turn pays for an earlier one's writeback
-    latencies = case.time_messages(rate)
-    figures = {f"{it}, ms": _percentile(latencies, _PERCENTILES[it]) for it in ("p50", "p99")}
-    figures[_DURABILITY_RATE] = case.measure_rate()
-    say(f"{name}: {[round(figure) for figure in figures.values()]}")
-    return figures
-
-
-def _compare_durability(
-    cases: Mapping[str, _DurabilityCase], options: argparse.Namespace
-) -> list[dict[str, _Figures]]:
-    """Warm the cases up, and return each round's figures by variant."""
-    end = time.monotonic() + options.warm_up / 4
-    while time.monotonic() < end:
-        for case in cases.values():
-            case.measure_rate()
-    rounds, order, rate = [], [*cases], options.rate or _LATENCY_RATE
-    for _ in range(options.rounds):
-        rounds.append({name: _take_durability_turn(name, cases[name], rate) for name in order})
-        order.append(order.pop(0))
-    return rounds
-
-
-def _measure_durability(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
-    results: dict[str, list[dict[str, _Figures]]] = {}
-    source = Path(__file__).with_name("SpreadRecords.java")
-    command = ["java", "-XX:+UseSerialGC", "-cp", f"{jars(KAFKA_4)}/*", str(source)]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as jvm:
-        for partitions in (_PARTITIONS_PER_TOPIC, *(options.partitions or (1000,))):
-            say(f"durability: {partitions} partitions")
-            is_wide = partitions != _PARTITIONS_PER_TOPIC
-            topics = {
-                it: it.create_wide_topic(partitions) if is_wide else it.replicated
-                for it in variants
-            }
-            java = {it.name: _JavaCase(it, topics[it], jvm) for it in variants}
-            results[f"{partitions:,}, Java"] = _compare_durability(java, options)
-            librdkafka = {it.name: _LibrdkafkaCase(it, topics[it], partitions) for it in variants}
-            results[f"{partitions:,}, librdkafka"] = _compare_durability(librdkafka, options)
-    return _format_medians("Partitions", results, [_DURABILITY_RATE], _FROM_MEMORY)
-
-
-def _percentile(values: Sequence[float], share: float) -> float:
-    return sorted(values)[int(len(values) * share)]
-
-
 def _format_figure(column: str, value: float) -> str:
     digits = 0 if value >= 100 or column == "Idle, %" else 1
     return f"{value:,.{digits}f}"
@@ -590,8 +437,8 @@ def _format_latencies(results: Mapping[str, Mapping[str, Sequence[_Turn]]]) -> s
             cells = {"Partitions": label if name == _STOCK.name else "", "Broker": name}
             latencies = [latency for turn in turns for latency in turn.latencies]
             for head, share in _PERCENTILES.items():
-                cells[f"{head}, ms"] = f"{_percentile(latencies, share):.1f}"
-            p99s = [_percentile(turn.latencies, _PERCENTILES["p99"]) for turn in turns]
+                cells[f"{head}, ms"] = f"{percentile(latencies, share):.1f}"
+            p99s = [percentile(turn.latencies, _PERCENTILES["p99"]) for turn in turns]
             cells["p99, ms"] += f" ({min(p99s):.1f} to {max(p99s):.1f})"
             for column in turns[0].figures:
                 value = statistics.median(turn.figures[column] for turn in turns)
@@ -604,20 +451,19 @@ def _format_medians(
     title: str,
     results: Mapping[str, Sequence[Mapping[str, _Figures]]],
     compared: Sequence[str],
-    baseline: _Setup = _STOCK,
 ) -> str:
-    """Format each figure's median, and for the *compared* columns its ratio to *baseline*'s."""
+    """Format each figure's median, and for the *compared* columns its ratio to stock Kafka's."""
     rows = []
     for label, rounds in results.items():
-        for name in sorted(rounds[0], key=lambda name: (name != baseline.name, name)):
-            is_baseline = name == baseline.name
-            cells = [(title, label if is_baseline else ""), ("Broker", name)]
+        for name in sorted(rounds[0], key=lambda name: (name != _STOCK.name, name)):
+            is_stock = name == _STOCK.name
+            cells = [(title, label if is_stock else ""), ("Broker", name)]
             for column in rounds[0][name]:
                 value = statistics.median(figures[name][column] for figures in rounds)
                 cells.append((column, _format_figure(column, value)))
                 if column in compared:
-                    ratios = [one[name][column] / one[baseline.name][column] for one in rounds]
-                    cells.append(("Ratio", "" if is_baseline else format_ratio(ratios)))
+                    ratios = [one[name][column] / one[_STOCK.name][column] for one in rounds]
+                    cells.append(("Ratio", "" if is_stock else format_ratio(ratios)))
             rows.append(cells)
     return table([head for head, _ in rows[0]], [[text for _, text in row] for row in rows])
 
@@ -635,7 +481,6 @@ _PARTS = {
     "latency": _Part(_measure_latency, (_STOCK, _STRONGBOX), replicas=2),
     "distance": _Part(_measure_distance, (_STOCK, _STOCK_WITH_BUFFERS, _STRONGBOX), replicas=2),
     "partitions": _Part(_measure_partitions, (_STOCK, _STOCK_WITH_FLUSH, _STRONGBOX), replicas=1),
-    "durability": _Part(_measure_durability, (_FROM_MEMORY, _DURABLE_STOCK, _DURABLE), replicas=2),
 }
 
 

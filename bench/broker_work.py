@@ -1,9 +1,10 @@
-"""Messages for a local broker, and the CPU time that it spends on them."""
+"""A volume and messages for a local broker, and the CPU time that it spends on them."""
 
 from __future__ import annotations
 
 import json
 import random
+import subprocess
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -11,9 +12,23 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from tests.support.local.local_cluster import LocalBroker
+from tests.support.local.local_cluster import LocalBroker, LocalCluster
 
 _WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
+
+
+def mount_volume(cluster: LocalCluster, target: Path, mib: int) -> None:
+    """Mount a new XFS file system until the cluster ends."""
+    image = target.with_suffix(".img")
+    target.mkdir()
+    subprocess.run(["truncate", "--size", f"{mib}M", image], check=True)
+    subprocess.run(["mkfs.xfs", "-q", image], check=True)
+    # Direct I/O, or a flush would copy its data into a second page cache.
+    attach = ["losetup", "--find", "--show", "--direct-io=on", str(image)]
+    device = subprocess.check_output(attach, text=True).strip()
+    cluster.callback(subprocess.run, ["losetup", "--detach", device], check=True)
+    subprocess.run(["mount", "-o", "noatime", device, target], check=True)
+    cluster.callback(subprocess.run, ["umount", target], check=True)
 
 
 @cache
@@ -58,9 +73,10 @@ def cpu_seconds_since(
 
 @dataclass(frozen=True)
 class Usage:
-    """The CPU time of some brokers' work, and how idle the whole machine was meanwhile."""
+    """The CPU time of some brokers' work and JIT compilers, and how idle the machine was."""
 
     cpu_s: float
+    compiler_s: float
     idle_percent: float
 
 
@@ -78,9 +94,8 @@ class Meter:
     def read(self) -> Usage:
         idle_ticks, all_ticks = _read_machine_ticks()
         idle_share = (idle_ticks - self._idle_ticks) / (all_ticks - self._all_ticks)
-        used = map(cpu_seconds_since, self._brokers, self._cpu_ns, strict=True)
-        cpu_s = sum(work for work, _ in used)
-        return Usage(cpu_s, idle_share * 100)
+        used = [*map(cpu_seconds_since, self._brokers, self._cpu_ns, strict=True)]
+        return Usage(sum(work for work, _ in used), sum(jit for _, jit in used), idle_share * 100)
 
 
 def _read_machine_ticks() -> tuple[int, int]:

@@ -27,6 +27,10 @@ def median(values: Sequence[float], unit: str = "") -> str:
     return text + several if len(values) > 1 else text
 
 
+def percentile(values: Sequence[float], share: float) -> float:
+    return sorted(values)[int(len(values) * share)]
+
+
 def format_ratio(ratios: Sequence[float]) -> str:
     """Format the geometric mean, with its 95% confidence interval if there are several ratios."""
     mean, count = statistics.geometric_mean(ratios), len(ratios)

@@ -94,7 +94,7 @@ class LocalCluster(ExitStack):
         self._admin = self._issue(folder / "admin", profiles.operator(CLUSTER, "admin"))
         self._application = self._issue(folder / "orders", profiles.client(CLUSTER, APPLICATION))
 
-    def start_controller(self) -> subprocess.Popen[bytes]:
+    def start_controller(self, session_timeout_ms: int = 600_000) -> subprocess.Popen[bytes]:
         folder = self._folder / "controller"
         store = self._issue(folder / "controller", profiles.controller(CLUSTER, NAME))
         settings = {"controller_id": _CONTROLLER_ID, "controller_port": self._port}
@@ -102,7 +102,8 @@ class LocalCluster(ExitStack):
             settings=ControllerSettings.load({**settings, "kafka_archive": "kafka.tgz"}),
             declared=[_CONTROLLER_ID],
             super_users=host().settings.super_user_principals,
-            of_cluster={"broker.session.timeout.ms": "600000"},  # a stall must fence no broker
+            # A stall must fence no broker.
+            of_cluster={"broker.session.timeout.ms": str(session_timeout_ms)},
             **self._shared_inputs(folder, store, _CONTROLLER_ID),
         )
         command = self._install(folder, render_controller_files(node))
@@ -185,8 +186,13 @@ class LocalCluster(ExitStack):
         partitions: int = 1,
         followers: Sequence[LocalBroker] = (),
         topic_config: Mapping[str, str] | None = None,
+        *,
+        is_spread: bool = False,
     ) -> None:
-        """Create topics that one broker leads, which `APPLICATION` and ANONYMOUS may use."""
+        """Create topics that one broker leads, which `APPLICATION` and ANONYMOUS may use.
+
+        :param is_spread: whether the followers lead an equal share of the partitions instead.
+        """
         for replica in (broker, *followers):
             until(replica.is_started, f"the start of broker {replica.id}")
         config = self.client_config(broker, "INTERNAL", "ssl")
@@ -198,7 +204,9 @@ class LocalCluster(ExitStack):
             for user in (APPLICATION, "ANONYMOUS")
             for operation in (AclOperation.READ, AclOperation.WRITE)
         ]  # fmt: skip
-        replicas = [[it.id for it in (broker, *followers)]] * partitions
+        ids = [it.id for it in (broker, *followers)]
+        leaders = [number % len(ids) if is_spread else 0 for number in range(partitions)]
+        replicas = [ids[leader:] + ids[:leader] for leader in leaders]
         topics = [
             NewTopic(name, partitions, replica_assignment=replicas, config=dict(topic_config or {}))
             for name in names
