@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections import defaultdict
+from collections.abc import Mapping, Set
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -45,6 +46,9 @@ class Report:
 
     Up to 70 ms of a latency are the client's: a linger of 50 by default, and a poll every 20.
 
+    ``lost`` messages were acknowledged, but not received. ``stored_unacknowledged`` ones were
+    received, although the producer reported a failure.
+
     ``fault`` says why nothing could be counted. ``client_errors`` are those that the clients
     recovered from, such as a broker's restart.
     """
@@ -53,6 +57,7 @@ class Report:
     acknowledged: int = 0
     received: int = 0
     lost: int = 0
+    stored_unacknowledged: int = 0
     duplicated: int = 0
     out_of_order: int = 0
     fault: str = ""
@@ -63,6 +68,16 @@ class Report:
     latency_p50_ms: float = 0.0
     latency_p99_ms: float = 0.0
     latency_max_ms: float = 0.0
+
+    def compare(self, acknowledged: Set[int], stored: Mapping[int, int]) -> None:
+        """Fill in the counts from the messages' sequence numbers.
+
+        :param stored: how often each was received.
+        """
+        self.acknowledged, self.received = len(acknowledged), len(stored)
+        self.lost = len(acknowledged - stored.keys())
+        self.stored_unacknowledged = len(stored.keys() - acknowledged)
+        self.duplicated = sum(count - 1 for count in stored.values())
 
     @property
     def good(self) -> bool:
@@ -248,13 +263,14 @@ def run(
         | ({"max.in.flight.requests.per.connection": "1"} if until else {})
     )
     latencies: list[float] = []
+    acknowledged: set[int] = set()
 
-    def delivered(started: float) -> Any:
+    def delivered(sequence: int, started: float) -> Any:
         def callback(error: Any, _message: Any) -> None:
             if error is not None:
                 report.produce_errors.append(str(error))
             else:
-                report.acknowledged += 1
+                acknowledged.add(sequence)
                 latencies.append((time.monotonic() - started) * 1000)
 
         return callback
@@ -267,7 +283,7 @@ def run(
                 topic,
                 f"{run_id}:{report.sent}:{padding}".encode(),
                 partition=report.sent % partitions,
-                on_delivery=delivered(time.monotonic()),
+                on_delivery=delivered(report.sent, time.monotonic()),
             )
             report.sent += 1
 
@@ -302,9 +318,7 @@ def run(
     report.fault = "the consumer hangs" if receiver.is_alive() else receiver.fault
     if until is not None and not until.exists() and not report.fault:
         report.fault = f"the load ended by itself after {report.seconds} s, before it was told to"
-    report.received = len(receiver.seen)
-    report.duplicated = sum(count - 1 for count in receiver.seen.values())
-    report.lost = report.acknowledged - report.received
+    report.compare(acknowledged, dict(receiver.seen))
     report.out_of_order = receiver.out_of_order
     report.client_errors += receiver.errors
     latencies.sort()

@@ -32,6 +32,13 @@ def test_report_is_bad_if_no_or_not_all_messages_arrived(change):
     assert not replace(ALL, **change).good
 
 
+def test_stored_messages_that_were_reported_as_failed_hide_no_loss():
+    report = Report(sent=5)
+    report.compare(acknowledged={0, 1, 2}, stored={0: 3, 2: 1, 3: 1, 4: 1})
+    assert (report.lost, report.stored_unacknowledged, report.duplicated) == (1, 2, 2)
+    assert (report.acknowledged, report.received) == (3, 4)
+
+
 def test_properties_are_read_as_librdkafka_takes_them(tmp_path):
     file = tmp_path / "librdkafka.properties"
     file.write_text("# comment\n\nssl.ca.location = /a=b.pem\nsecurity.protocol=ssl\n")
