@@ -58,6 +58,7 @@ FIRES = {
     "DiskFailed": (  # node_exporter restarts with a broker in a crash loop
         0, {f'strongbox_disk_failure_timestamp_seconds{{folder="/d",{OF}}}': "1 stale _ 1x600"}
     ),
+    "DiskHung": (0, {f'strongbox_disk_hung{{folder="/d",device="/dev/b",{OF}}}': "1x600"}),
     "BackgroundTaskStalled": (
         1, {f'strongbox_task_success_age_seconds{{task="flush",{OF}}}': "601+60x600"}
     ),

@@ -1,5 +1,6 @@
-"""Real brokers, controllers and ZooKeeper servers record which of their disks has failed."""
+"""Real brokers, controllers and ZooKeeper servers record which disk has failed or hangs."""
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -22,6 +23,21 @@ from tests.support.local.software import compiled, jars
 pytestmark = takes_long
 _EIO = "Input/output error"
 _DISKS = ("append", "flush", "checkpoint", "full", "sound")
+_REPORTER = """\
+package strongbox;
+
+import java.util.Scanner;
+import java.util.Set;
+
+class Reporter {
+    public static void main(String[] none) {
+        for (Scanner lines = new Scanner(System.in); lines.hasNextLine(); ) {
+            String line = lines.nextLine();
+            HungDisks.report(line.isEmpty() ? Set.of() : Set.of(line.split(",")));
+        }
+    }
+}
+"""
 
 
 def _list_errors(folder):
@@ -108,3 +124,37 @@ def test_failed_transaction_log_of_zookeeper_is_recorded(tmp_path):
         finally:
             server.kill()
     assert _list_errors(tmp_path) == {str(data): _EIO}
+
+
+@pytest.mark.parametrize("is_root_disk_hung", [False, True])
+def test_hung_disks_are_reported_until_they_answer(tmp_path, is_root_disk_hung):
+    redactor = Redactor(load_redaction_rules(), 2)
+    classes = redactor.directory.replace("/opt", compiled(redactor, jars(KAFKA_4)))
+    (tmp_path / "Reporter.java").write_text(_REPORTER)
+    subprocess.run(["javac", "-cp", classes, "-d", ".", "Reporter.java"], cwd=tmp_path, check=True)
+    runtime, state = tmp_path / "run", tmp_path / "state"
+    for folder in (runtime, state):
+        folder.mkdir()
+    if is_root_disk_hung:
+        os.mkfifo(state / "new-hung")  # opening it blocks
+    copies = [runtime] if is_root_disk_hung else [runtime, state]
+    # Neither exists, so their devices cannot come from the folders themselves.
+    on_proc, on_root = "/proc/absent/kafka", "/process/kafka"
+    root_device = subprocess.check_output(["findmnt", "-nvo", "SOURCE", "/"], text=True).split()[-1]
+    command = [*JAVA, "-cp", f"{classes}:{tmp_path}", "strongbox.Reporter"]
+    variables = {"RUNTIME_DIRECTORY": str(runtime), "STATE_DIRECTORY": str(state)}
+    with subprocess.Popen(command, env=os.environ | variables, stdin=subprocess.PIPE) as reporter:
+
+        def report(devices):
+            os.write(reporter.stdin.fileno(), f"{','.join(devices)}\n".encode())
+
+            def is_published(copy):
+                return {it.folder: it.device for it in read_records(copy) if it.is_hung} == devices
+
+            until(lambda: all(map(is_published, copies)), f"the report of {devices}")
+
+        report({on_proc: "proc", on_root: root_device})
+        assert {(copy / "hung.prom").stat().st_mode & 0o777 for copy in copies} == {0o640}
+        report({on_proc: "proc"})
+        report({})
+    assert reporter.returncode == 0

@@ -132,7 +132,7 @@ final class DiskFailures {
         }
     }
 
-    private static String formatLabel(String name, String value) {
+    static String formatLabel(String name, String value) {
         return name + "=\"" + value.replaceAll("[^ -~]|[\"\\\\]", "?") + "\"";
     }
 

@@ -70,7 +70,8 @@ def check_keys_isolated(it: CheckInput) -> CheckResult:
 
 @define_check(
     "service.tasks",
-    "No disk has failed, and background tasks, such as the reload of revocations, keep succeeding",
+    "No disk has failed or hangs, and background tasks, such as the reload of revocations, keep "
+    "succeeding",
     "CM-6",
 )
 def check_background_tasks(it: CheckInput) -> CheckResult:

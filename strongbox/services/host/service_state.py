@@ -39,7 +39,7 @@ class ServiceState:
     :param is_queryable: the host has the keystore and truststore that are needed to query it.
     :param full: the percentage used of each nearly full mount point of its data.
     :param under_way: systemd is starting or stopping it right now, as in a crash loop.
-    :param disk_failures: the I/O errors that no operator has dealt with yet.
+    :param disk_failures: its hung disks, and the I/O errors that no operator has dealt with yet.
     """
 
     running: bool = False

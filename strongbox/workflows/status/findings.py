@@ -53,7 +53,7 @@ FindingId = Literal[
     "host.unreachable", "host.identity", "host.unknown", "clock.host", "clock.operator",
     "host.undeclared", "host.drained", "host.revoked", "folder.foreign",
     "volume.locked", "volume.unusable", "volume.size", "volume.keys", "volume.rotation",
-    "volume.reencryption", "disk.failed", "disk.full", "disk.low",
+    "volume.reencryption", "disk.failed", "disk.hung", "disk.full", "disk.low",
     "service.absent", "service.stopped", "service.failing", "service.outdated",
     "quorum.lost", "quorum.degraded",
     "partitions.offline", "partitions.below", "partitions.under-replicated", "partitions.unknown",
@@ -100,7 +100,7 @@ class HostStatus:
     :param has_faulty_store: an outdated store is unusable, or may have been tampered with.
     :param identity_fix: set if the host is unknown because it does not match its pin.
     :param start_blockers: the lost keystores and truststores of a service that is down.
-    :param disk_failures: the service's I/O errors that no operator has dealt with yet.
+    :param disk_failures: its hung disks, and the I/O errors that no operator has dealt with yet.
     """
 
     name: str
@@ -130,6 +130,10 @@ class HostStatus:
     identity_fix: str = ""
     start_blockers: Sequence[str] = ()
     disk_failures: Sequence[DiskFailure] = ()
+
+    @property
+    def has_hung_disk(self) -> bool:
+        return any(failure.is_hung for failure in self.disk_failures)
 
     @property
     def has_closed_volume(self) -> bool:
@@ -484,7 +488,8 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
             yield Finding("host.unreachable", "critical", [host.name], problem, fix)
         for failure in host.disk_failures:
             problem, fix = describe_disk_failure(failure), advise_on_disk_failure(failure)
-            yield Finding("disk.failed", "critical", [host.name], problem, fix)
+            finding_id: FindingId = "disk.hung" if failure.is_hung else "disk.failed"
+            yield Finding(finding_id, "critical", [host.name], problem, fix)
     unlock = _without_dead_hosts(status, UNLOCK)
     restore = _advise_restore(status) if _may_be_restored(status) else ""
     for host in status.hosts:

@@ -429,7 +429,9 @@ def _read_partitions(
         return {
             contexts[state.name].node.common.hostname
             for state in states
-            if state.unit == unit and not state.unknown and state.service != "running"
+            if state.unit == unit
+            and state.service != "running"
+            and (state.has_hung_disk or not state.unknown)
         }
 
     failed_brokers = list_failed_hostnames(KAFKA_WIRING.unit)

@@ -102,6 +102,21 @@ def test_failed_disk_is_named_whatever_its_host_does(hosts, status, state):
     assert "/srv/a (/dev/b)" in finding["problem"] and "Input/output error" in finding["problem"]
 
 
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_hung_disk_is_the_only_cause_whatever_its_host_does(hosts, status, is_readable):
+    failures = FAULTS["hung disk"].observed.hosts[4].disk_failures
+    own = hosts.differences["kafka2"]
+    own["service"] = {"disk_failures": tuple(failures), "silent": True}
+    if not is_readable:
+        own |= {"volumes": "no reply of this type", "disk_failures": failures}
+    hosts.lagging = hosts.replicas[1:2]
+    cause, effect = status()
+    assert (cause["id"], cause["severity"]) == ("disk.hung", "critical")
+    assert cause["hosts"] == ["@fake/kafka2"] and "/srv/a (/dev/b)" in cause["problem"]
+    assert "dmesg" in cause["fix"] and "returns by itself" in cause["fix"]
+    assert (effect["id"], effect["fix"]) == ("partitions.under-replicated", "")
+
+
 def test_revoked_certificate_that_gets_in_is_critical(hosts, status, plan_fix, pyinfra):
     hosts.give("demo")
     subject, start = f"CN=demo,OU=clients,O={CLUSTER}", int(NOW.timestamp()) - 86400

@@ -22,6 +22,9 @@ def failing(process, calls, *paths, error="EIO"):
 
 
 def read_records(folder):
-    """Return the failures in the folder that stands in for a unit's StateDirectory."""
-    with patch.object(disk_failures, "locate_records", lambda _: folder):
+    """Return the failures in the folder that stands in for a unit's state and runtime folders."""
+    with (
+        patch.object(disk_failures, "locate_records", lambda _: folder),
+        patch.object(disk_failures, "locate_hung_disks", lambda _: f"{folder}/hung.prom"),
+    ):
         return disk_failures.read_disk_failures(("kafka",))

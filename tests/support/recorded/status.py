@@ -35,6 +35,7 @@ class HealthyHosts(Recorded):
         super().__post_init__()
         self.differences = {name.removeprefix("@fake/"): {} for name in self.hosts}
         self.replicas = [1, 2, 3]
+        self.lagging = []
         self.live = {}  # by broker ID, the host names that Kafka reports
         self.record_configuration()
 
@@ -59,7 +60,8 @@ class HealthyHosts(Recorded):
 
     def record(self):
         super().record()
-        topic = ReportedTopic("orders", None, 2, [(0, 1, self.replicas, self.replicas)])
+        in_sync = [number for number in self.replicas if number not in self.lagging]
+        topic = ReportedTopic("orders", None, 2, [(0, 1, self.replicas, in_sync)])
         racks = dict.fromkeys(self.live, "")
         addresses = {number: f"{name}:9093" for number, name in self.live.items()}
         for host, service in self.services.items():

@@ -97,6 +97,7 @@ def _quorum(in_sync, leader):
 
 
 _STOPPED = {"service": "stopped"}
+_HUNG_DISK = DiskFailure("kafka", "hung.prom", "/srv/a", "/dev/b", is_hung=True)
 _FAILED_DISK = DiskFailure("kafka", "srv-a.prom", "/srv/a", "/dev/b", "Input/output error", 60)
 _BEHIND = {"missed_revocations": ["lacks 1 certificate revocation"]}
 _PENDING = {"pending_change": "kafka runs with other settings"}
@@ -265,6 +266,11 @@ FAULTS = {
         "disk.failed", "critical", "Input/output error", ("sudo rm /var/lib/",),
         observe({"kafka2": {"service": "restarting", "disk_failures": [_FAILED_DISK]}}),
         also_in=f"{_RECORDED}failed_disk_is_named_whatever_its_host_does",
+    ),
+    "hung disk": Fault(
+        "disk.hung", "critical", "hangs on the disk of /srv/a (/dev/b)", (),
+        observe({"kafka2": {"service": "not responding", "disk_failures": [_HUNG_DISK]}}),
+        also_in=f"{_RECORDED}hung_disk_is_the_only_cause_whatever_its_host_does",
     ),
     "full disk": Fault(
         "disk.full", "critical", "/srv is full", _UNLOCK,

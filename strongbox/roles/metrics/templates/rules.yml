@@ -8,7 +8,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: 'Prometheus cannot scrape {{ $labels.instance }} ({{ $labels.service }})'
-      description: The host is down, its volumes are closed after a reboot, or its service was stopped. Clients use the other nodes meanwhile. Run `strongbox run unlock` to open the volumes; strongbox run site starts stopped services.
+      description: The host is down, its main volume hangs, its volumes are closed after a reboot, or its service was stopped. Clients use the other nodes meanwhile. Run `strongbox run unlock` to open the volumes; strongbox run site starts stopped services.
   - alert: ServiceDown
     expr: node_systemd_unit_state{name=~"(kafka|kafka-connect|kafka-controller|zookeeper).service",state="active",job="kafka-strongbox"} == 0
     for: 5m
@@ -71,13 +71,19 @@ groups:
     annotations:
       summary: '{{ $labels.service }} on {{ $labels.instance }} had an I/O error on the disk {{ $labels.device }} of {{ $labels.folder }}: {{ $labels.error }}'
       description: The disk may have lost acknowledged data, even if the service runs again. Replace it; see `strongbox help volumes`. If you have found it sound, `strongbox status` prints the command that acknowledges the error.
+  - alert: DiskHung
+    expr: strongbox_disk_hung{job="kafka-strongbox"} > 0
+    labels: {severity: critical}
+    annotations:
+      summary: 'A flush of the broker on {{ $labels.instance }} hangs on the disk {{ $labels.device }} of {{ $labels.folder }}'
+      description: The broker serves no clients, and returns by itself when the disk answers. Other in-sync replicas lead its partitions meanwhile. Look at dmesg on the host, and at its storage. If the disk does not answer, replace it; see `strongbox help volumes`.
   - alert: BackgroundTaskStalled
     expr: strongbox_task_success_age_seconds{job="kafka-strongbox"} > 600
     for: 1m
     labels: {severity: warning}
     annotations:
       summary: 'The task {{ $labels.task }} of {{ $labels.service }} on {{ $labels.instance }} has not succeeded for {{ $value | humanizeDuration }}'
-      description: Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Without lists or keys, logins fail, or a key that the identity provider has withdrawn stays trusted. Run `strongbox run verify`, whose check service.tasks names the cause.
+      description: Without commit, no record is acknowledged. Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Without lists or keys, logins fail, or a key that the identity provider has withdrawn stays trusted. Run `strongbox run verify`, whose check service.tasks names the cause.
   - alert: TimerFailing
     # A unit is not in the state failed while it tries again.
     expr: avg_over_time(node_systemd_unit_state{name=~"host-(audit-keep|metrics-look).*service",state="failed",job="kafka-strongbox"}[15m]) > 0.5 or node_systemd_unit_state{name="host-metrics-look.timer",state="active",job="kafka-strongbox"} == 0

@@ -101,6 +101,13 @@ def test_a_failed_disk_is_a_finding_also_while_its_service_is_down(host):
     assert line.endswith("sudo rm /var/lib/strongbox-kafka/a.prom")
 
 
+def test_a_hung_disk_is_a_finding_that_needs_no_acknowledgement(host):
+    host.failures.append(DiskFailure("kafka", "hung.prom", "/a", "/dev/b", is_hung=True))
+    (line,) = check().findings
+    assert line.startswith("kafka serves no clients, as a flush hangs on the disk of /a (/dev/b)")
+    assert "returns by itself" in line and "sudo rm" not in line
+
+
 def test_a_service_that_reports_no_task_is_unknown(host):
     host.started["kafka-connect"] = 0
     (line,) = check().unknown
