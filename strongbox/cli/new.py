@@ -106,8 +106,7 @@ def validate_application(_: click.Context, __: click.Parameter, name: str | None
     "racks",
     multiple=True,
     metavar="HOST=RACK",
-    help="A broker's rack or zone, which must lose power independently of the others. Repeat it "
-    "for each broker. Default: none.",
+    help="A broker's rack or zone. Repeat it for each broker. Default: none.",
 )
 @click.option(
     "--archive",

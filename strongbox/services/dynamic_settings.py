@@ -189,8 +189,8 @@ def _format_removal(entity: str, name: str, condition: str = "") -> str:
 
 def _find_overridden(name: str, declared: Mapping[str, str]) -> str:
     """Return the declared property that a dynamic one takes precedence over; empty if none."""
-    if name == "log.flush.interval.ms" and "strongbox.flushes.per.second" in declared:
-        return ""  # the file's value only stands for an interval that nobody has declared
+    if name == "log.flush.interval.ms" and declared.get(name) == str(2**63 - 1):
+        return ""  # the file's value stands for no interval
     return next((key for key in (name, *_FALLBACKS.get(name, ())) if key in declared), "")
 
 

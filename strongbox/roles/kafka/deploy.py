@@ -123,7 +123,7 @@ def roll_brokers(brokers: Brokers, stores_due: HostPredicate, stores_usable: Hos
         _check_config_would_start(observed[host.name], brokers[host.name])
         if line := describe_lowered_record_limit(observed[host.name], brokers[host.name]):
             once_per_run(line, partial(logger.warning, line))
-        if line := describe_new_flush(observed[host.name], brokers[host.name]):
+        if line := describe_new_flush(host.name, observed, brokers):
             once_per_run(line, partial(logger.warning, line))
         if note := _describe_undersized_defaults(observed[host.name], brokers[host.name]):
             once_per_run("note on sizing", partial(host.log, note, logger.warning))
@@ -191,16 +191,24 @@ def describe_lowered_record_limit(observed: ObservedBroker, node: BrokerHost) ->
     )
 
 
-def describe_new_flush(observed: ObservedBroker, node: BrokerHost) -> str:
-    """Return a warning if this run ends acknowledgements from memory; else an empty string."""
-    if not observed.acks_from_memory or node.settings.allow_acks_from_memory:
+def describe_new_flush(name: str, observed: Mapping[str, ObservedBroker], brokers: Brokers) -> str:
+    """Return a warning if this run ends a broker's acknowledgements from memory; else an empty
+    string.
+    """
+    # The declared rack stands in for that of a skipped host.
+    racks = {
+        state.rack if state.internal_port else brokers[other].settings.broker_rack
+        for other, state in observed.items()
+    }
+    was_exempt = observed[name].exempts_three_racks and len(racks - {""}) >= 3
+    was_from_memory = was_exempt or observed[name].acks_from_memory
+    if not was_from_memory or brokers[name].settings.allow_acks_from_memory:
         return ""
     return (
-        "this run has brokers flush a record to disk before they acknowledge it, unless its "
-        "replicas are in three racks. Each request then waits for the disk, and a producer's "
-        "throughput can fall by a fifth to two thirds. The alternatives: declare three racks with "
-        "independent power in kafka_rack, or set kafka_allow_acks_from_memory = True, with which a "
-        "power cut loses acknowledged records (see `strongbox help outages`)"
+        "this run has brokers flush every record to disk before they acknowledge it, even if its "
+        "replicas are in three racks. Each request then waits for the disk, which lowers a "
+        "producer's throughput. The only alternative is kafka_allow_acks_from_memory = True, with "
+        "which a power cut loses acknowledged records (see `strongbox help outages`)"
     )
 
 

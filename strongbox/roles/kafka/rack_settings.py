@@ -7,13 +7,6 @@ from collections.abc import Iterable, Mapping
 
 from strongbox.operator_io.text import abbreviate
 
-#: With replicas in fewer racks, a broker waits for the disk. As in RackSpread.java.
-RACKS_WITHOUT_FLUSH = 3
-NO_FLUSH = (
-    "partitions in three racks acknowledge records before they are on disk, so the racks must lose "
-    "power independently"
-)
-
 
 def validate_rack_name(value: str) -> str:
     if not re.fullmatch(r"[A-Za-z0-9._/:-]{0,100}", value):
@@ -27,7 +20,7 @@ def validate_rack_name(value: str) -> str:
 def report_different_spellings(racks: Iterable[str]) -> list[str]:
     """Return a message for each name that differs from another only in case.
 
-    Kafka takes them for two racks, so a broker might not wait for the disk.
+    Kafka takes them for two racks, so it could put two replicas into one.
     """
     spellings: dict[str, str] = {}
     messages = []

@@ -54,6 +54,7 @@ PROTOCOLS = ("TLSv1.3", "TLSv1.2")
 
 _LEAST_HEAP_MIB = 256
 _NEW = "kafka_new_properties"
+_MAX_FLUSH_INTERVAL_MS = 600_000
 # Names of built-in listeners, and of a broker's other keystores.
 _RESERVED = ("INTERNAL", "CLIENT", "CONTROLLER", "ZOOKEEPER", "PLAINTEXT")
 
@@ -513,8 +514,8 @@ class KafkaSettings(KafkaNodeSettings):
     allow_acks_from_memory: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        description="Weaker: a record is acknowledged before it is on disk even if its replicas "
-        "are not in three racks, so one power cut can lose it. See `strongbox help outages`.",
+        description="Weaker: a record is acknowledged before it is on disk, so one power cut can "
+        "lose it. See `strongbox help outages`.",
     )
     allow_unsafe_restart: bool = Field(
         default=False,
@@ -531,8 +532,7 @@ class KafkaSettings(KafkaNodeSettings):
     rack: Annotated[str, AfterValidator(validate_rack_name)] = Field(
         default="",
         description="Rack or availability zone of this broker (broker.rack). Set it on all brokers "
-        "or on none. Replicas in three racks acknowledge from memory, so racks must lose power "
-        "independently. A broker.rack in kafka_config overrides it. See `strongbox help scaling`.",
+        "or on none. A broker.rack in kafka_config overrides it. See `strongbox help scaling`.",
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=300,
@@ -625,6 +625,7 @@ class KafkaSettings(KafkaNodeSettings):
         if self.joins:
             self._validate_joins(self.joins, ports)
         self._validate_listener_limits(ports)
+        self._validate_flush_intervals()
         check_principal_names(self.users)
         if self.users and not self.scram_listeners:
             raise ValueError(
@@ -635,6 +636,23 @@ class KafkaSettings(KafkaNodeSettings):
         if (self.default_replication_factor, self.min_insync_replicas) != (1, 1):
             raise_problems([self.find_replication_problem()])
         return self
+
+    def _validate_flush_intervals(self) -> None:
+        """Refuse intervals with which Kafka would flush rarely or never.
+
+        strongbox's periodic flush leaves out each log that has an interval, of its topic or of its
+        broker. Kafka's scheduler flushes those, and runs only once if its period is not positive.
+        """
+        minimums = {"log.flush.scheduler.interval.ms": 1}
+        if self.allow_acks_from_memory:
+            minimums |= {"log.flush.interval.ms": 0, "log.initial.task.delay.ms": 0}
+        for name, least in minimums.items():
+            if not least <= int(self.config.get(name, least)) <= _MAX_FLUSH_INTERVAL_MS:
+                raise ValueError(
+                    f"kafka_config: with {name} = {self.config[name]}, Kafka's periodic flush "
+                    f"would run rarely or never: remove it, or set {least} to "
+                    f"{_MAX_FLUSH_INTERVAL_MS}"
+                )
 
     def _validate_listeners(self) -> dict[int, str]:
         """Validate the listeners' names and ports, and return the names by port."""

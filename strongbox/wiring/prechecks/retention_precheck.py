@@ -15,12 +15,11 @@ from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.path_queries import get_path_states
 from strongbox.operator_io.change import Change
-from strongbox.roles.kafka.rack_settings import NO_FLUSH, RACKS_WITHOUT_FLUSH
 from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.services import log4j_redaction, record_retention
 from strongbox.wiring.host_inputs import HostInputs
 
-_MIN_ISR, _REPLICAS, _RACK = "min.insync.replicas", "default.replication.factor", "broker.rack"
+_MIN_ISR, _REPLICAS = "min.insync.replicas", "default.replication.factor"
 
 
 def announce_lower_limits(here: HostInputs) -> None:
@@ -54,7 +53,7 @@ def _announce_broker_changes(here: HostInputs) -> None:
     is_current = state.running and not here.service.lifecycle.needs_restart(state, node)
     if is_current or not state.with_partitions:
         return
-    names = [*record_retention.BROKER_LIMITS, _MIN_ISR, _REPLICAS, _RACK]
+    names = [*record_retention.BROKER_LIMITS, _MIN_ISR, _REPLICAS]
     current = _read_properties(node.properties, names)
     for loss in record_retention.list_broker_losses(current, node.settings.config):
         warn_of_destructive_change(f"kafka_config: with this run, Kafka deletes {loss}")
@@ -63,18 +62,12 @@ def _announce_broker_changes(here: HostInputs) -> None:
             "kafka_allow_acks_from_memory: brokers acknowledge records before they are on disk, so "
             "a power cut can lose them"
         )
-    racks = {broker.settings.broker_rack for broker in here.brokers.values()} - {""}
-    for line in _list_weaker_durability(current, node.settings, len(racks)):
+    for line in _list_weaker_durability(current, node.settings):
         _warn_of_notable_change(line)
 
 
-def _list_weaker_durability(
-    current: Mapping[str, str], settings: KafkaSettings, racks: int
-) -> list[str]:
+def _list_weaker_durability(current: Mapping[str, str], settings: KafkaSettings) -> list[str]:
     lines = []
-    has_new_rack = settings.broker_rack != current.get(_RACK, "")
-    if has_new_rack and racks >= RACKS_WITHOUT_FLUSH and not settings.allow_acks_from_memory:
-        lines.append(f"kafka_rack: {NO_FLUSH}")
     if settings.effective_min_isr < int(current.get(_MIN_ISR, 1)):
         lines.append(
             f"kafka_min_insync_replicas: topics without their own {_MIN_ISR} acknowledge records "

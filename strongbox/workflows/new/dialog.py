@@ -14,7 +14,6 @@ from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.text import count_with_noun, format_error_lines
-from strongbox.roles.kafka.rack_settings import NO_FLUSH, RACKS_WITHOUT_FLUSH
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services.sizing import estimate_needed_memory_mib
 from strongbox.workflows.new import host_names
@@ -431,8 +430,6 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
         lines.append(f"  {_describe_size(host)}")
     lines += _list_disk_warnings(hosts)
     lines += _list_memory_warnings(hosts)
-    if len({host.rack for host in hosts if host.rack}) >= RACKS_WITHOUT_FLUSH:
-        lines.append(f"note: {NO_FLUSH}")
     if has_one_broker(hosts):
         lines.append(f"note: {NO_REDUNDANCY}")
     elif sum(host.is_controller for host in hosts) < 3:

@@ -8,11 +8,9 @@ from strongbox.operator_io import prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.printing import print_line
 from strongbox.operator_io.text import abbreviate, format_error_lines
-from strongbox.roles.kafka.rack_settings import (
-    RACKS_WITHOUT_FLUSH,
-    report_different_spellings,
-    validate_rack_name,
-)
+from strongbox.roles.kafka.rack_settings import report_different_spellings, validate_rack_name
+
+_MIN_BROKERS_TO_ASK = 3
 
 
 def choose_racks(
@@ -22,12 +20,9 @@ def choose_racks(
 
     :param given: the values of --rack, by host.
     """
-    if given or not can_ask or len(brokers) < RACKS_WITHOUT_FLUSH:
+    if given or not can_ask or len(brokers) < _MIN_BROKERS_TO_ASK:
         return _validate_options(brokers, given)
-    print_line(
-        "Brokers wait for the disk before they acknowledge a record, unless its replicas are in "
-        "three racks or zones that lose power independently."
-    )
+    print_line("Kafka spreads each partition's replicas over the brokers' racks or zones.")
     while True:
         question = f"Racks of {', '.join(brokers)}, in this order (Enter for none)"
         answer = prompts.ask(question, "", show_default=False).replace(",", " ").split()

@@ -53,7 +53,7 @@ from strongbox.workflows.verify.model import (
 )
 from strongbox.workflows.verify.role_assets import list_role_assets
 from strongbox.workflows.verify.role_checks import ROLE_CHECKS, list_role_checks
-from strongbox.workflows.verify.weaker_settings import find_weaker_settings
+from strongbox.workflows.verify.weaker_settings import add_effect_of_racks, find_weaker_settings
 
 _UNIT_PATH = re.compile(r"/etc/systemd/system/([^/]+\.(?:service|socket|timer))")
 
@@ -181,7 +181,7 @@ def _build_expected_host(
     context = get_host_context(cluster, node.name)
     services = context.active_services
     weaker_lines = [
-        *list_weaker_settings(node),
+        *(str(add_effect_of_racks(setting, cluster)) for setting in find_weaker_settings(node)),
         *dict.fromkeys(
             line for service in services for line in _describe_takeover_risks(node.name, service)
         ),

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from strongbox.engine.settings import RoleSettings, Settings
-from strongbox.inventory.cluster import DeclaredHost
+from strongbox.inventory.cluster import Cluster, DeclaredHost
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,20 @@ def find_weaker_settings(node: DeclaredHost) -> list[WeakerSetting]:
                 _FOUND[id(settings)] = settings, [*_find_in_fields(settings, parent=())]
             weaker += _FOUND[id(settings)][1]
     return [*dict.fromkeys(weaker)]  # a broker and a controller share some settings
+
+
+def add_effect_of_racks(setting: WeakerSetting, cluster: Cluster) -> WeakerSetting:
+    """Add to kafka_allow_acks_from_memory whether the cluster's racks lessen its risk."""
+    if setting.key != "kafka_allow_acks_from_memory":
+        return setting
+    racks = {node.kafka.broker_rack for node in cluster.brokers.values() if node.kafka} - {""}
+    effect = "The brokers are not in three racks, so racks do not lessen that risk."
+    if len(racks) >= 3:
+        effect = (
+            f"The brokers are in {len(racks)} racks. If those lose power independently, that "
+            "lessens the risk for partitions with replicas in three of them."
+        )
+    return replace(setting, meaning=f"{setting.meaning} {effect}")
 
 
 def _find_in_fields(settings: Settings, parent: tuple[str, ...]) -> Iterator[WeakerSetting]:

@@ -216,7 +216,7 @@ def test_three_hosts_each_get_a_controller_and_a_broker(operator, option):
 def test_racks_of_the_options_are_declared_for_the_brokers(operator):
     racks = {name: f"of-{name}" for name in NAMES[1:]}
     result = operator.new(*DISKS, *(f"--rack={name}={rack}" for name, rack in racks.items()))
-    ended(result, 0, "two: broker in the rack of-two", "must lose power independently")
+    ended(result, 0, "two: broker in the rack of-two")
     controllers, brokers = operator.inventory()
     assert {name: data["kafka_rack"] for name, data in brokers.items()} == racks
     assert "kafka_rack" not in controllers[NAMES[0]]

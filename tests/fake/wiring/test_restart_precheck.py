@@ -97,13 +97,27 @@ def test_dry_run_points_out_when_acknowledgements_from_memory_begin(run, invento
     assert ("a power cut can lose them" in output) is not is_weak
 
 
-@pytest.mark.parametrize(("racks", "is_named"), [("abc", True), ("aab", False)])
-def test_dry_run_points_out_that_three_new_racks_end_the_flush(run, inventory, racks, is_named):
+ROLL = """\
+from pyinfra import host
+from strongbox.roles.kafka import deploy
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring import get_host_context
+
+deploy._check_config_would_start = deploy._check_planned_restarts = lambda *_: None
+deploy.roll_brokers(get_host_context(begin_deploy(), host.name).brokers, bool, bool)
+"""
+
+
+@pytest.mark.parametrize(("racks", "count"), [("abc", 1), ("aab", 0)])
+def test_upgrade_of_three_racks_names_the_new_flush_once(
+    inventory, pyinfra, tmp_path, racks, count
+):
     for (_, data), rack in zip(inventory.groups["brokers"], racks, strict=True):
-        data["kafka_rack"] = rack
-    broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
-    output = ended(run("--dry", broker=broker, retention={}), 0)
-    assert ("acknowledge records before they are on disk" in output) is is_named
+        broker = OUTDATED | {"internal_port": 9093, "exempts_three_racks": True, "rack": rack}
+        data["fake_responses"] = {"broker_probe.probe_broker": answer(broker)}
+    (deploy := tmp_path / "roll.py").write_text(ROLL)
+    output = ended(pyinfra(inventory, str(deploy), "--dry"), 0)
+    assert output.count("kafka_allow_acks_from_memory = True") == count
 
 
 @pytest.mark.parametrize("broker", [OUTDATED | {"internal_port": 9093}, {"internal_port": 9093}])

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.roles.kafka.host import broker_probe
 from strongbox.roles.metrics.host.service_labels import copy_changed_files
 from strongbox.services.disk_failure_report import advise_on_disk_failure, describe_disk_failure
 from strongbox.services.host import disk_failures
-from strongbox.services.host.disk_failures import DiskFailure, read_disk_failures
+from strongbox.services.host.disk_failures import DiskFailure, locate_records, read_disk_failures
 from tests.support.roles.kafka.files import file, host
 
 _SAMPLE = 'strongbox_disk_failure_timestamp_seconds{folder="/a",device="b",error="c"} 60\n'
@@ -36,6 +37,22 @@ def test_damaged_or_linked_record_still_counts(records):
     (records / "b.prom").symlink_to("secret")
     expected = "kafka had an I/O error on a disk that its server.log or dmesg names"
     assert [*map(describe_disk_failure, read_disk_failures())] == [expected] * 2
+
+
+def test_report_of_hung_disks_that_outlasted_its_broker_is_ignored_and_removed(records):
+    (records / "hung.prom").write_text('strongbox_disk_hung{folder="/a",device="b"} 1\n')
+    assert read_disk_failures() == ()
+    unit = file(host(), "kafka.service").content.decode()
+    for hook in ("ExecStartPre", "ExecStopPost"):
+        assert f"\n{hook}=-/bin/rm -f {locate_records('kafka')}/hung.prom\n" in unit
+
+
+@pytest.mark.parametrize("is_hung", [False, True])
+def test_broker_with_a_hung_disk_counts_as_silent_even_if_it_accepts(monkeypatch, is_hung):
+    state = {"running": True, "disk_failures": (DiskFailure("kafka", "a", is_hung=is_hung),)}
+    monkeypatch.setattr(broker_probe, "read_common_service_state", lambda *_: state)
+    monkeypatch.setattr(broker_probe, "query_running_broker", lambda *_: (True, (), ""))
+    assert broker_probe.probe_broker("kafka", [], "/absent", [], ("", 0, "", "")).silent is is_hung
 
 
 def test_reply_cannot_have_another_file_removed():

@@ -160,8 +160,7 @@ def test_controller_setting_is_removed_through_that_controller_unless_it_is_as_d
 
 def test_dynamic_flush_interval_overrides_only_one_that_the_user_declared():
     setting = ("log.flush.interval.ms", "5000", None)
+    assert describe_override(*setting, {"log.flush.interval.ms": "1000"})
     declared = {"log.flush.interval.ms": str(2**63 - 1)}
-    assert describe_override(*setting, declared)
-    declared["strongbox.flushes.per.second"] = "100"
     assert not describe_override(*setting, declared)
     assert "is not declared" in describe_undeclared(*setting, declared)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import date
 from pathlib import Path
+from typing import Any
 
 from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.protocol.codec import ProtocolError
@@ -21,6 +22,10 @@ from strongbox.services.host.service_state import (
 )
 
 _BROKER_RESPONSE_S = 5.0
+# Only this comment marks the configuration of a release whose group commit exempted three racks.
+_RACK_EXEMPTION = (
+    "# A record is on disk before it is acknowledged, unless its replicas are in three racks."
+)
 
 
 @dataclass(frozen=True)
@@ -40,6 +45,9 @@ class ObservedBroker(ServiceState):
     :param ports: the configured port of each listener, by name.
     :param resources: the host's memory and cores; None if they are unknown.
     :param acks_from_memory: whether it is configured to acknowledge any record before a flush.
+    :param rack: the configured broker.rack.
+    :param exempts_three_racks: whether an earlier release configured it, which acknowledged from
+        memory if a partition's replicas were in three racks.
 
     ``silent`` refers to the INTERNAL listener. ``has_data`` requires meta.properties in every log
     directory: one empty directory counts as the loss of all data, as its partitions are unknown.
@@ -58,6 +66,8 @@ class ObservedBroker(ServiceState):
     resources: Resources | None = None
     cluster_id: str = ""
     acks_from_memory: bool = False
+    rack: str = ""
+    exempts_three_racks: bool = False
 
 
 def probe_broker(
@@ -87,10 +97,12 @@ def probe_broker(
     has_plaintext_zookeeper = (
         "zookeeper.connect" in names and "zookeeper.ssl.client.enable" not in names
     )
+    # With a hung disk, a broker may complete a handshake, but answers no request.
+    is_hung = unit_fields["running"] and any(it.is_hung for it in unit_fields["disk_failures"])
     responds, dynamic, problem = (
         query_running_broker(*asked, ids[0] if ids else "")
-        if unit_fields["running"]
-        else (True, (), "")
+        if unit_fields["running"] and not is_hung
+        else (not is_hung, (), "")
     )
     return ObservedBroker(
         **unit_fields,
@@ -111,13 +123,19 @@ def probe_broker(
         record_limit=parse_record_limit(
             "\n".join([text, *read_file_lines(f"/etc/systemd/system/{unit}.service")])
         ),
-        acks_from_memory=is_acking_from_memory(config_lines),
+        **parse_durability(config_lines),
     )
 
 
-def is_acking_from_memory(config_lines: list[str]) -> bool:
-    """Return whether a server.properties exists, and lacks strongbox's flush."""
-    return bool(config_lines) and "strongbox.group.commit=true" not in config_lines
+def parse_durability(config_lines: list[str]) -> dict[str, Any]:
+    """Return the fields of `ObservedBroker` that say when it acknowledges from memory."""
+    racks = [line.partition("=")[2] for line in config_lines if line.startswith("broker.rack=")]
+    has_group_commit = "strongbox.group.commit=true" in config_lines
+    return {
+        "acks_from_memory": bool(config_lines) and not has_group_commit,
+        "rack": racks[-1] if racks else "",
+        "exempts_three_racks": _RACK_EXEMPTION in config_lines,
+    }
 
 
 def parse_listener_ports(config_lines: list[str]) -> dict[str, int]:

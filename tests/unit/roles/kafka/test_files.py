@@ -616,30 +616,6 @@ def test_conflicting_kafka_joins_settings_are_refused(settings, message):
         host(**{"kafka_broker_id": 101, "kafka_joins": joins} | settings)
 
 
-def test_logs_are_flushed_periodically_unless_kafka_config_says_otherwise():
-    key = "log.flush.scheduler.interval.ms"
-    for config, expected in (({}, "1000"), ({key: 5000}, "5000")):
-        text = files.render_server_properties(host(kafka_config=config)).decode()
-        assert re.findall(rf"^{key}=(.*)", text, re.MULTILINE) == [expected]
-
-
-@pytest.mark.parametrize(
-    ("config", "interval", "rate"),
-    [
-        ({}, str(2**63 - 1), "100"),
-        ({"log.flush.interval.messages": 500}, str(2**63 - 1), "100"),
-        ({"log.flush.interval.ms": 5000}, "5000", None),
-        ({"log.flush.interval.ms": 2**63 - 1}, str(2**63 - 1), None),
-        # Kafka's interval then follows the scheduler's.
-        ({"log.flush.scheduler.interval.ms": 5000}, None, None),
-    ],
-)
-def test_a_declared_flush_interval_replaces_the_rate_limited_flush(config, interval, rate):
-    found = properties(host(kafka_config=config))
-    assert found.get("log.flush.interval.ms") == interval
-    assert found.get("strongbox.flushes.per.second") == rate
-
-
 @pytest.mark.parametrize("name", ["socket.send", "socket.receive", "replica.socket.receive"])
 def test_the_kernel_sizes_socket_buffers_unless_kafka_config_does(name):
     key = f"{name}.buffer.bytes"

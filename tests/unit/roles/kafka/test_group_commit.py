@@ -2,19 +2,27 @@
 
 import pytest
 
+from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka.deploy import describe_new_flush
 from strongbox.roles.kafka.files import render_server_properties
-from strongbox.roles.kafka.host.broker_probe import ObservedBroker, is_acking_from_memory
+from strongbox.roles.kafka.host.broker_probe import ObservedBroker, parse_durability
 from tests.support.roles.kafka.files import host, properties
 
 _WEAKER = {"kafka_allow_acks_from_memory": True}
+_INTERVAL, _SCHEDULER = "log.flush.interval.ms", "log.flush.scheduler.interval.ms"
+_NEVER = 2**63 - 1
+_RELEASED = """\
+# A record is on disk before it is acknowledged, unless its replicas are in three racks.
+strongbox.group.commit=true
+broker.rack={}
+"""
 
 
 @pytest.mark.parametrize(
     "settings",
     [
         {},
-        {"kafka_rack": "a"},  # the broker decides for each partition
+        {"kafka_rack": "a"},
         {"kafka_config": {"log.flush.interval.messages": 1}},  # a topic can override it
         {"kafka_config": {"log.flush.interval.messages": 500}},
         {"kafka_config": {"log.flush.interval.ms": 2**63 - 1}},
@@ -22,24 +30,87 @@ _WEAKER = {"kafka_allow_acks_from_memory": True}
     ],
 )
 def test_group_commit_is_on_whatever_the_flush_intervals(settings):
-    assert properties(host(**settings))["strongbox.group.commit"] == "true"
+    found = properties(host(**settings))
+    assert found["strongbox.group.commit"] == "true"
+    assert "strongbox.flushes.per.second" not in found
 
 
-def test_only_the_weaker_setting_turns_it_off():
-    assert "strongbox.group.commit" not in properties(host(**_WEAKER))
+@pytest.mark.parametrize(
+    "config",
+    [
+        {},
+        {"log.flush.interval.messages": _NEVER},
+        {_SCHEDULER: 5000},
+        {_INTERVAL: 0},
+        {_INTERVAL: 600_000, _SCHEDULER: 600_000},
+    ],
+)
+def test_weaker_setting_replaces_it_with_a_periodic_flush(config):
+    node = host(**_WEAKER, kafka_config=config)
+    found = properties(node)
+    assert "strongbox.group.commit" not in found
+    assert found["strongbox.flushes.per.second"] == "100"
+    for name, default in ((_INTERVAL, _NEVER), (_SCHEDULER, 1000)):
+        assert found[name] == str(config.get(name, default))
+        assert render_server_properties(node).decode().count(f"\n{name}=") == 1
 
 
-def observe(settings):
-    lines = [] if settings is None else render_server_properties(host(**settings)).splitlines()
-    return ObservedBroker(acks_from_memory=is_acking_from_memory([*map(bytes.decode, lines)]))
+@pytest.mark.parametrize(
+    ("name", "value", "settings"),
+    [
+        *((_SCHEDULER, value, _WEAKER) for value in (_NEVER, 600_001, 0, -1)),
+        *((_INTERVAL, value, _WEAKER) for value in (_NEVER, _NEVER - 1, 600_001, -1)),
+        ("log.initial.task.delay.ms", _NEVER, _WEAKER),
+        (_SCHEDULER, _NEVER, {}),
+    ],
+)
+def test_interval_that_ends_the_periodic_flush_is_refused(name, value, settings):
+    with pytest.raises(SettingsError, match=f"{name} = {value}, .* rarely or never: remove it"):
+        host(**settings, kafka_config={name: value})
 
 
-def test_plan_names_the_new_flush_its_cost_and_the_alternatives():
-    warning = describe_new_flush(observe(_WEAKER), host())
-    for part in ("flush", "throughput", "kafka_rack", "kafka_allow_acks_from_memory"):
-        assert part in warning
+def render(racks, **settings):
+    return [render_server_properties(host(**settings, kafka_rack=it)).decode() for it in racks]
 
 
-@pytest.mark.parametrize(("before", "after"), [(None, {}), ({}, {}), (_WEAKER, _WEAKER)])
-def test_plan_is_silent_unless_acknowledgements_from_memory_end(before, after):
-    assert describe_new_flush(observe(before), host(**after)) == ""
+def describe(configurations, **settings):
+    """Return the plan's warning for the first of the brokers that have these configurations."""
+    observed = {
+        str(number): ObservedBroker(
+            internal_port=9093 if text else None, **parse_durability(text.splitlines())
+        )
+        for number, text in enumerate(configurations)
+    }
+    return describe_new_flush(
+        "0", observed, dict.fromkeys(observed, host(kafka_rack="z", **settings))
+    )
+
+
+@pytest.mark.parametrize(
+    "before",
+    [
+        render("a", **_WEAKER),
+        [*map(_RELEASED.format, "abc")],
+        [_RELEASED.format("a"), *render("bc")],  # the others were upgraded with --limit
+        [*map(_RELEASED.format, "ab"), ""],
+    ],
+    ids=["weaker setting", "three racks", "last of three racks", "skipped host"],
+)
+def test_plan_names_the_new_flush_and_the_setting(before):
+    for part in ("flush", "three racks", "throughput", "kafka_allow_acks_from_memory"):
+        assert part in describe(before)
+    assert describe(before, **_WEAKER) == ""
+
+
+@pytest.mark.parametrize(
+    "before",
+    [
+        [""],
+        render("abc"),
+        [*map(_RELEASED.format, "aab")],
+        [*map(_RELEASED.format, ["", "a", "b"])],
+    ],
+    ids=["new host", "upgraded", "two racks", "two racks and none"],
+)
+def test_plan_is_silent_unless_acknowledgements_from_memory_end(before):
+    assert describe(before) == ""

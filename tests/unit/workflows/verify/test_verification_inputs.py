@@ -130,6 +130,30 @@ def test_expected_state_can_be_built_for_hosts_with_boot_unlock(tmp_path):
     assert expected["kafka1"].broker.properties["node.id"] == "1"
 
 
+@pytest.mark.parametrize(
+    ("racks", "effect"),
+    [("abc", "If those lose power independently"), ("aab", "do not lessen"), ([""] * 3, "do not")],
+)
+def test_report_says_whether_racks_lessen_the_risk_of_acks_from_memory(tmp_path, racks, effect):
+    (archive := tmp_path / "kafka.tgz").touch()
+    everywhere = {
+        "common_cluster": "payments", "volumes_unencrypted": True, "kafka_archive": str(archive),
+        "kafka_archive_sha512": "0" * 128, "kafka_allow_acks_from_memory": True,
+    }  # fmt: skip
+    hosts = {
+        f"kafka{number}": RawInventoryHost(
+            ["brokers", "controllers"],
+            everywhere
+            | {"kafka_broker_id": number, "controller_id": 1000 + number, "kafka_rack": rack}
+            | {"common_hostname": f"kafka{number}.example.test"},
+        )
+        for number, rack in enumerate(racks, 1)
+    }
+    weaker = verification_inputs.build_expected_hosts(build_cluster(hosts))["kafka1"].weaker
+    (line,) = (line for line in weaker if "racks" in line)
+    assert line.startswith("kafka_allow_acks_from_memory = True: ") and effect in line
+
+
 def test_weaker_setting_is_a_finding_after_its_acceptance_expires():
     def found(**until):
         accepted = {"evidence_allow_crashes": {"reason": "staging", **until}}
