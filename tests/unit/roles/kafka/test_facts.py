@@ -45,7 +45,9 @@ class Machine:
 def machine(tmp_path, monkeypatch):
     made = Machine(tmp_path)
     monkeypatch.setattr(
-        broker_probe, "read_common_service_state", lambda *_: {"running": made.running}
+        broker_probe,
+        "read_common_service_state",
+        lambda *_: {"running": made.running, "disk_failures": ()},
     )
     monkeypatch.setattr(broker_probe, "query_running_broker", lambda *_: (made.answers, (), ""))
     return made
