@@ -4,7 +4,7 @@
 
 Runs Kafka 4.4 on loopback, without a lab. One broker has the properties and JVM options that
 strongbox deploys, with the audit log and metrics. The other has the same, but only Kafka's classes.
-Both check the ACLs of an ordinary principal. Topics have one replica, and nothing is flushed to disk.
+Both check the ACLs of an ordinary principal. Topics have one replica, and logs are flushed only every ten minutes.
 
 Each round starts new brokers, as no two JVMs compile alike, and warms them up until compilation
 subsides, or for --warm-up seconds. Then long-lived librdkafka clients produce and consume --mib of
@@ -45,7 +45,11 @@ _TIMEOUT_S = 120
 _WARM_COMPILER_SHARE = 0.05
 _PHASES = ("Produce", "Consume")
 # A flush would be charged to a later turn.
-_NO_FLUSHES = {"log.flush.scheduler.interval.ms": 2**63 - 1, "log.segment.bytes": 2**31 - 1}
+_NO_FLUSHES = {
+    "log.flush.interval.ms": 600_000,
+    "log.flush.scheduler.interval.ms": 600_000,
+    "log.segment.bytes": 2**31 - 1,
+}
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@ package strongbox;
 import java.lang.reflect.Field;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.RequestAndSize;
+import org.apache.kafka.common.requests.RequestContext;
 
 /**
  * Finds the request that this thread handles, which Kafka does not pass to an authorizer.
@@ -21,7 +22,23 @@ final class CurrentRequest {
             String name = "kafka$server$KafkaRequestHandler$$threadCurrentRequest";
             requests = (ThreadLocal<?>) openField(handler, name).get(null);
         }
-        Object request = requests.get();
+        return openBody(requests.get());
+    }
+
+    /** Returns the body of one of the network layer's requests. */
+    static AbstractRequest readBody(Object request) {
+        try {
+            return openBody(request);
+        } catch (ReflectiveOperationException unknown) {
+            throw new IllegalStateException(unknown);
+        }
+    }
+
+    static RequestContext readContext(Object request) {
+        return (RequestContext) KafkaLogs.read(request, "context");
+    }
+
+    private static AbstractRequest openBody(Object request) throws ReflectiveOperationException {
         if (body == null) {
             body = openField(request.getClass(), "bodyAndSize");
         }

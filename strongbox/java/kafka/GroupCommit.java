@@ -1,36 +1,38 @@
 package strongbox;
 
+import java.io.File;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.BlockingQueue;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * Lets a broker report a record as stored only once it is on disk, unless the {@link RackSpread}
- * covers its partition.
+ * Lets a broker report a record as stored only once it is on disk.
  *
- * <p>One thread repeats a round: it takes all that wait, flushes every changed log, and lets them
- * go on. The logs are flushed at the same time, so that the file system commits them together.
+ * <p>One thread repeats a round: it flushes every changed log, and lets all go on that waited when
+ * it began. The logs are flushed at the same time, so that the file system commits them together.
  * Kafka's flush.messages=1 gives the same guarantee, but flushes one partition after the other.
  *
- * <p>Three things wait for a round: a response ({@link ResponseGate}), a follower's fetch, which
- * tells the leader what the follower has, and a transaction's markers, which must not outlive the
- * decision to commit. Kafka's flush settings have no say in this.
+ * <p>Responses wait for a round ({@link ResponseGate}), and so do some of the broker's own requests
+ * ({@link #awaitBeforeRequest}). Kafka's flush settings have no say in this. The {@link DiskWatchdog}
+ * limits the wait.
  */
 final class GroupCommit {
-    /** Is called when all that was appended before it began to wait is on disk, or may be lost. */
-    interface Waiter {
-        void resume(boolean isOnDisk) throws ReflectiveOperationException;
+    private static final class Round {
+        final CompletableFuture<Boolean> isOnDisk = new CompletableFuture<>();
+        final CompletableFuture<Void> end = new CompletableFuture<>();
+        boolean isRequested;
+        boolean isProbe;
     }
 
     private static final Logger LOG = LoggerFactory.getLogger(GroupCommit.class);
@@ -42,65 +44,102 @@ final class GroupCommit {
 
     private final BackgroundTask task = BackgroundTask.named("commit");
     private final KafkaLogs logs = new KafkaLogs(task);
-    private final RackSpread spread;
-    private final boolean hasRack;
-    private final BlockingQueue<Waiter> waiters = new LinkedBlockingQueue<>();
     private final ExecutorService pool = Executors.newFixedThreadPool(THREADS, GroupCommit::createThread);
+    private final Map<Thread, String> busyDirectories = new ConcurrentHashMap<>();
     private final Class<?> fetcher = Class.forName("kafka.server.ReplicaFetcherThread");
     private final Class<?> markerSender =
             Class.forName("kafka.coordinator.transaction.TransactionMarkerChannelManager");
-    private int liveDirectories = logs.countLiveDirectories();
-    private long refreshedNs;
+    private Round current = new Round();
+    private Round next = new Round();
+    // Is incomplete while the broker has given way.
+    private volatile CompletableFuture<Void> resumption = CompletableFuture.completedFuture(null);
+    private int liveDirectories = logs.listLiveDirectories().size();
     private long refusalEndNs = System.nanoTime();
 
-    private GroupCommit(Map<String, ?> configs) throws ReflectiveOperationException {
-        spread = new RackSpread(logs, (String) configs.get("inter.broker.listener.name"));
-        hasRack = configs.get("broker.rack") != null;
-    }
+    private GroupCommit() throws ReflectiveOperationException {}
 
-    /**
-     * Starts the rounds, and returns which logs they leave out. Throws, and so stops the broker's
-     * start, if this Kafka's internals are not the known ones.
-     */
-    static RackSpread start(Map<String, ?> configs) {
+    /** Throws, and so stops the broker's start, if this Kafka's internals are not the known ones. */
+    static void start(Map<String, ?> configs) {
+        DiskWatchdog watchdog;
         try {
-            running = new GroupCommit(configs);
-            running.refreshSpread();
-            ResponseGate.install(running);
+            running = new GroupCommit();
+            watchdog = new DiskWatchdog(running);
+            ResponseGate.install(running, configs.get("replica.selector.class") != null);
         } catch (ReflectiveOperationException | RuntimeException unknown) {
             throw new IllegalStateException(
                     "strongbox cannot flush this Kafka's records before they are acknowledged: install"
                             + " a release in `strongbox help support-matrix`",
                     unknown);
         }
-        createThread(running::run).start();
-        return running.spread;
+        repeat(running::runRound);
+        repeat(watchdog::watch);
     }
 
-    /** Resumes the waiter after the next round, or at once if no log needs one. */
-    void schedule(Waiter waiter) {
-        try {
-            if (spread.coversAll()) {
-                waiter.resume(true);
-            } else {
-                waiters.add(waiter);
-            }
-        } catch (ReflectiveOperationException unknown) {
-            throw new IllegalStateException(unknown);
+    /**
+     * Returns whether all that was appended before this call is on disk. The result is false if it
+     * may be lost, or if the broker gives way.
+     */
+    synchronized CompletableFuture<Boolean> requestRound() {
+        if (hasGivenWay()) {
+            return CompletableFuture.completedFuture(false);
         }
+        next.isRequested = true;
+        notify();
+        return next.isOnDisk;
     }
 
-    /** Waits for a round, if the request that this thread is about to send vouches for records. */
+    /** Returns the end of a round that also writes to each log directory, changed or not. */
+    synchronized CompletableFuture<Void> requestProbe() {
+        next.isRequested = true;
+        next.isProbe = true;
+        notify();
+        return next.end;
+    }
+
+    /** Returns the log directories that the round is waiting for. */
+    Set<String> listBusyDirectories() {
+        return Set.copyOf(busyDirectories.values());
+    }
+
+    boolean hasGivenWay() {
+        return !resumption.isDone();
+    }
+
+    /** Refuses all that wait for a round, and all later ones until {@link #resume}. */
+    void giveWay() {
+        List<Round> refused;
+        synchronized (this) {
+            resumption = new CompletableFuture<>();
+            refused = List.of(current, next);
+        }
+        refused.forEach(round -> round.isOnDisk.complete(false));
+    }
+
+    void resume() {
+        resumption.complete(null);
+    }
+
+    /**
+     * Waits until this thread may send its request to a broker or controller.
+     *
+     * <p>A follower's fetch tells the leader what the follower has. A transaction's markers must not
+     * outlive the decision to commit. A leader whose own disk hangs must not remove its followers
+     * from the ISR. And a broker that has given way sends no heartbeat, so that it is fenced.
+     */
     static void awaitBeforeRequest() throws SSLException {
         GroupCommit commit = running;
-        Thread thread = Thread.currentThread();
-        if (commit == null
-                || !(commit.fetcher.isInstance(thread) || commit.markerSender.isInstance(thread))) {
+        if (commit == null) {
             return;
         }
-        CompletableFuture<Boolean> isOnDisk = new CompletableFuture<>();
-        commit.schedule(isOnDisk::complete);
-        if (!isOnDisk.join()) {
+        Thread thread = Thread.currentThread();
+        boolean needsRound =
+                commit.fetcher.isInstance(thread)
+                        || commit.markerSender.isInstance(thread)
+                        || thread.getName().endsWith("-alter-partition-channel-manager");
+        if (needsRound || thread.getName().endsWith("-heartbeat-channel-manager")) {
+            commit.resumption.join();
+        }
+        if (needsRound && !commit.requestRound().join()) {
             throw new SSLException("a log could not be flushed");
         }
     }
@@ -111,10 +150,15 @@ final class GroupCommit {
         return thread;
     }
 
-    private void run() {
+    /** Repeats the work in a thread of its own, and halts the broker if it throws. */
+    private static void repeat(BackgroundTask.Check work) {
+        createThread(() -> repeatOrHalt(work)).start();
+    }
+
+    private static void repeatOrHalt(BackgroundTask.Check work) {
         try {
             while (true) {
-                runRound();
+                work.run();
             }
         } catch (Exception | Error failed) {
             try {
@@ -126,55 +170,62 @@ final class GroupCommit {
     }
 
     private void runRound() throws Exception {
-        List<Waiter> round = new ArrayList<>();
-        Waiter first = waiters.poll(IDLE_INTERVAL_MS, TimeUnit.MILLISECONDS);
-        if (first != null) {
-            round.add(first);
-            waiters.drainTo(round);
-        }
-        if (System.nanoTime() - refreshedNs >= SECOND_NS) {
-            refreshSpread();
-        }
-        boolean isFlushed = flushChanges();
+        Round round = beginRound();
+        boolean isFlushed = runTogether(listFlushes(round));
         boolean isOnDisk = !hasDirectoryJustFailed() && isFlushed;
-        for (Waiter waiter : round) {
-            waiter.resume(isOnDisk);
-        }
+        round.isOnDisk.complete(isOnDisk);
+        round.end.complete(null);
         if (isOnDisk) {
             task.recordSuccess();
         }
     }
 
-    private void refreshSpread() throws ReflectiveOperationException {
-        refreshedNs = System.nanoTime();
-        if (hasRack) {
-            spread.refresh();
+    private synchronized Round beginRound() throws InterruptedException {
+        if (!next.isRequested) {
+            wait(IDLE_INTERVAL_MS);
         }
+        current = next;
+        next = new Round();
+        return current;
     }
 
-    private boolean flushChanges() throws Exception {
-        List<KafkaLogs.Change> changes = logs.listChanges(log -> !spread.covers(log));
-        if (changes.isEmpty()) {
+    private List<Callable<Boolean>> listFlushes(Round round) throws ReflectiveOperationException {
+        List<Callable<Boolean>> flushes = new ArrayList<>();
+        for (KafkaLogs.Change change : logs.listChanges()) {
+            flushes.add(track(change.directory(), () -> logs.skipIfFlushed(change) || logs.flush(change)));
+        }
+        if (round.isProbe) {
+            for (File directory : logs.listLiveDirectories()) {
+                flushes.add(track(directory.getPath(), () -> logs.touch(directory)));
+            }
+        }
+        return flushes;
+    }
+
+    private Callable<Boolean> track(String directory, Callable<Boolean> flush) {
+        return () -> {
+            busyDirectories.put(Thread.currentThread(), directory);
+            boolean isFlushed = flush.call();
+            busyDirectories.remove(Thread.currentThread());
+            return isFlushed;
+        };
+    }
+
+    private boolean runTogether(List<Callable<Boolean>> flushes) throws Exception {
+        if (flushes.isEmpty()) {
             return true;
         }
-        List<Future<Boolean>> others = new ArrayList<>();
-        for (KafkaLogs.Change change : changes.subList(1, changes.size())) {
-            others.add(pool.submit((Callable<Boolean>) () -> flush(change)));
-        }
-        boolean isFlushed = flush(changes.get(0));
+        List<Future<Boolean>> others = flushes.stream().skip(1).map(pool::submit).toList();
+        boolean isFlushed = flushes.get(0).call();
         for (Future<Boolean> other : others) {
             isFlushed &= other.get();
         }
         return isFlushed;
     }
 
-    private boolean flush(KafkaLogs.Change change) throws ReflectiveOperationException {
-        return logs.skipIfFlushed(change) || logs.flush(change);
-    }
-
     /** Kafka forgets a failed directory's logs, while responses about them may still be under way. */
     private boolean hasDirectoryJustFailed() throws ReflectiveOperationException {
-        int live = logs.countLiveDirectories();
+        int live = logs.listLiveDirectories().size();
         if (live != liveDirectories) {
             liveDirectories = live;
             refusalEndNs = System.nanoTime() + SECOND_NS;

@@ -14,7 +14,6 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.function.Predicate;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -41,7 +40,11 @@ final class KafkaLogs {
     }
 
     /** A log with records that may not be on disk. */
-    record Change(Object log, Progress progress) {}
+    record Change(Object log, Progress progress) {
+        String directory() {
+            return (String) read(log, "parentDir");
+        }
+    }
 
     private static final Logger LOG = LoggerFactory.getLogger(KafkaLogs.class);
     private static final ClassValue<Map<String, Method>> GETTERS =
@@ -69,7 +72,7 @@ final class KafkaLogs {
         this.task = task;
     }
 
-    List<Object> list() throws ReflectiveOperationException {
+    private List<Object> list() throws ReflectiveOperationException {
         List<Object> all = new ArrayList<>();
         for (Object logs : logMaps) {
             all.addAll(toCollection(get(logs, "values")));
@@ -77,12 +80,8 @@ final class KafkaLogs {
         return all;
     }
 
-    int count() throws ReflectiveOperationException {
-        return (Integer) get(logMaps.get(0), "size") + (Integer) get(logMaps.get(1), "size");
-    }
-
-    /** Returns those of the wanted logs that have changed. Only one thread may call it. */
-    List<Change> listChanges(Predicate<Object> isWanted) throws ReflectiveOperationException {
+    /** Returns the logs that have changed. Only one thread may call it. */
+    List<Change> listChanges() throws ReflectiveOperationException {
         List<Object> logs = list();
         if (!logs.equals(knownLogs)) {
             replaceKnownLogs(logs);
@@ -91,7 +90,7 @@ final class KafkaLogs {
         for (int index = 0; index < logs.size(); index++) {
             Object log = logs.get(index);
             Progress progress = progresses.get(index);
-            if (readEnd(log) != progress.end && isWanted.test(log)) {
+            if (readEnd(log) != progress.end) {
                 changes.add(new Change(log, progress));
             }
         }
@@ -107,8 +106,8 @@ final class KafkaLogs {
         progresses = logs.stream().map(log -> former.computeIfAbsent(log, first -> new Progress())).toList();
     }
 
-    int countLiveDirectories() throws ReflectiveOperationException {
-        return toCollection(get(manager, "liveLogDirs")).size();
+    List<File> listLiveDirectories() throws ReflectiveOperationException {
+        return toCollection(get(manager, "liveLogDirs")).stream().map(File.class::cast).toList();
     }
 
     /** Takes note of a log that Kafka has flushed itself, and returns whether it is one. */
@@ -124,7 +123,7 @@ final class KafkaLogs {
     /** Flushes a log, and returns false if its records may not be on disk. */
     boolean flush(Change change) throws ReflectiveOperationException {
         Object log = change.log();
-        String directory = (String) get(log, "parentDir");
+        String directory = change.directory();
         Object end = readEnd(log);
         try {
             if (!isOffline(directory)) {
@@ -141,12 +140,34 @@ final class KafkaLogs {
             }
             return false;
         } catch (IOException failed) {
-            task.recordFailure("the log directory " + directory + " is offline after " + failed);
-            failures.getClass()
-                    .getMethod("maybeAddOfflineLogDir", String.class, String.class, IOException.class)
-                    .invoke(failures, directory, "Error while flushing " + log, failed);
+            takeOffline(directory, log, failed);
         }
         return !isOffline(directory);
+    }
+
+    /**
+     * Changes a log directory's time and flushes it, which needs no space. That hangs on a file system
+     * that blocks appends, where no log would change. Returns false if the flush has failed.
+     */
+    boolean touch(File directory) throws ReflectiveOperationException {
+        try {
+            directory.setLastModified(System.currentTimeMillis());
+            flushEntries(directory);
+        } catch (CannotOpenException untested) {
+            // This says nothing about the disk.
+        } catch (IOException failed) {
+            takeOffline(directory.getPath(), directory, failed);
+            return false;
+        }
+        return true;
+    }
+
+    private void takeOffline(String directory, Object flushed, IOException failed)
+            throws ReflectiveOperationException {
+        task.recordFailure("the log directory " + directory + " is offline after " + failed);
+        failures.getClass()
+                .getMethod("maybeAddOfflineLogDir", String.class, String.class, IOException.class)
+                .invoke(failures, directory, "Error while flushing " + flushed, failed);
     }
 
     private boolean isOffline(String directory) throws ReflectiveOperationException {
@@ -232,6 +253,15 @@ final class KafkaLogs {
         return method.invoke(owner);
     }
 
+    /** As {@link #get}, for callers that can throw no checked exception. */
+    static Object read(Object owner, String getter) {
+        try {
+            return get(owner, getter);
+        } catch (ReflectiveOperationException unknown) {
+            throw new IllegalStateException(unknown);
+        }
+    }
+
     static Object findLogManager() throws ReflectiveOperationException {
         return findByGauge("LogManager", "OfflineLogDirectoryCount");
     }
@@ -246,7 +276,7 @@ final class KafkaLogs {
         throw new NoSuchFieldException("the " + type + " has no gauge");
     }
 
-    private static Object readField(Object owner, String type) throws ReflectiveOperationException {
+    static Object readField(Object owner, String type) throws ReflectiveOperationException {
         for (Field field : owner.getClass().getDeclaredFields()) {
             if (field.getType().getSimpleName().equals(type)) {
                 field.setAccessible(true);

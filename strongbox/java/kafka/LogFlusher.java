@@ -3,12 +3,11 @@ package strongbox;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
-import java.util.function.Predicate;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * Flushes the changed partitions that the {@link GroupCommit} leaves out: each at most once a
+ * Flushes the changed partitions of a broker without the {@link GroupCommit}: each at most once a
  * second, and a limited number per second. Kafka's own flush has a fixed interval, so its cost
  * grows with the busy partitions. Partitions with their own flush.ms are left to Kafka.
  */
@@ -17,22 +16,20 @@ final class LogFlusher {
     private static final long SECOND_NS = TimeUnit.SECONDS.toNanos(1);
 
     private final long flushIntervalNs;
-    private final Predicate<Object> isFromMemory;
     private final BackgroundTask task = BackgroundTask.named("flush");
     private boolean hasPassFailed;
 
-    private LogFlusher(int flushesPerSecond, Predicate<Object> isFromMemory) {
-        this.isFromMemory = isFromMemory;
+    private LogFlusher(int flushesPerSecond) {
         flushIntervalNs = SECOND_NS / flushesPerSecond;
     }
 
     /** Starts the flushing that a broker's properties ask for, before its listeners open. */
     static void start(Map<String, ?> configs) {
         // Whatever its value, so that no dynamic setting can turn it off.
-        boolean hasGroupCommit = configs.containsKey("strongbox.group.commit");
-        Predicate<Object> isFromMemory = hasGroupCommit ? GroupCommit.start(configs)::covers : log -> true;
-        if (configs.get("strongbox.flushes.per.second") instanceof String rate) {
-            LogFlusher flusher = new LogFlusher(Integer.parseInt(rate), isFromMemory);
+        if (configs.containsKey("strongbox.group.commit")) {
+            GroupCommit.start(configs);
+        } else if (configs.get("strongbox.flushes.per.second") instanceof String rate) {
+            LogFlusher flusher = new LogFlusher(Integer.parseInt(rate));
             GroupCommit.createThread(flusher::run).start();
         }
     }
@@ -57,7 +54,7 @@ final class LogFlusher {
     private void flushChanges(KafkaLogs logs) throws ReflectiveOperationException, InterruptedException {
         boolean hasFormerPassFailed = hasPassFailed;
         hasPassFailed = false;
-        for (KafkaLogs.Change change : logs.listChanges(isFromMemory)) {
+        for (KafkaLogs.Change change : logs.listChanges()) {
             if (logs.skipIfFlushed(change) || hasOwnInterval(KafkaLogs.get(change.log(), "config"))) {
                 continue;
             }

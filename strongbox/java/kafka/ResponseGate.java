@@ -4,12 +4,13 @@ import java.lang.reflect.Field;
 import java.util.EnumSet;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingDeque;
+import org.apache.kafka.common.network.Selector;
 import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.FetchRequest;
-import org.apache.kafka.common.requests.RequestAndSize;
-import org.apache.kafka.common.requests.RequestHeader;
 
 /**
  * Replaces a network thread's queue of responses, and admits a response only after a round of the
@@ -26,27 +27,33 @@ final class ResponseGate extends LinkedBlockingDeque<Object> {
                     ApiKeys.HEARTBEAT,
                     ApiKeys.METADATA);
 
-    private final Object channel;
-    private final Object processor;
+    private final RequestTap tap;
+    private final Selector selector;
     private final GroupCommit commit;
-    private volatile Field body;
+    private final boolean doFollowersServeReads;
+    private final ProducePipeline pipeline;
 
-    private ResponseGate(Object channel, Object processor, GroupCommit commit) {
-        this.channel = channel;
-        this.processor = processor;
+    private ResponseGate(Object processor, GroupCommit commit, RequestTap tap, boolean doFollowersServeReads) {
+        this.tap = tap;
         this.commit = commit;
+        this.doFollowersServeReads = doFollowersServeReads;
+        selector = (Selector) KafkaLogs.read(processor, "selector");
+        pipeline = new ProducePipeline(selector, commit, tap);
+        tap.pipelines.put(KafkaLogs.read(processor, "id"), pipeline);
     }
 
     /** Gives each network thread a gate, also one that a dynamic setting adds later. */
-    static void install(GroupCommit commit) throws ReflectiveOperationException {
+    static void install(GroupCommit commit, boolean doFollowersServeReads) throws ReflectiveOperationException {
         Object channel = KafkaLogs.findByGauge("RequestChannel", "RequestQueueSize");
+        RequestTap tap = RequestTap.install(channel);
+        Reauthentication.prepare();
         Field queue = CurrentRequest.openField(Class.forName("kafka.network.Processor"), "responseQueue");
         Map<Object, Object> gated =
                 new ConcurrentHashMap<>() {
                     @Override
                     public Object putIfAbsent(Object id, Object processor) {
                         try {
-                            queue.set(processor, new ResponseGate(channel, processor, commit));
+                            queue.set(processor, new ResponseGate(processor, commit, tap, doFollowersServeReads));
                         } catch (IllegalAccessException refused) {
                             throw new IllegalStateException(refused);
                         }
@@ -69,39 +76,43 @@ final class ResponseGate extends LinkedBlockingDeque<Object> {
         if (!response.getClass().getName().endsWith("SendResponse")) {
             return super.offerLast(response);
         }
-        try {
-            Object request = KafkaLogs.get(response, "request");
-            ApiKeys api = ((RequestHeader) KafkaLogs.get(request, "header")).apiKey();
-            if (WITHOUT_RECORDS.contains(api)) {
-                return super.offerLast(response);
-            }
-            if (api == ApiKeys.FETCH && isFromFollower(request)) {
-                commit.schedule(isOnDisk -> {}); // leader and follower flush at the same time
-                return super.offerLast(response);
-            }
-            commit.schedule(isOnDisk -> release(request, response, isOnDisk));
-            return true;
-        } catch (ReflectiveOperationException unknown) {
-            throw new IllegalStateException(unknown);
-        }
+        Object request = KafkaLogs.read(response, "request");
+        decide(request).thenAccept(isAllowed -> release(request, response, isAllowed));
+        return true;
     }
 
-    private boolean isFromFollower(Object request) throws ReflectiveOperationException {
-        if (body == null) {
-            body = CurrentRequest.openField(request.getClass(), "bodyAndSize");
+    /** The network thread calls this until it returns null, and then reads and writes. */
+    @Override
+    public Object poll() {
+        for (Object response = super.poll(); response != null; response = super.poll()) {
+            if (!pipeline.keep(response)) {
+                return response;
+            }
         }
-        return ((FetchRequest) ((RequestAndSize) body.get(request)).request).isFromFollower();
+        return pipeline.advance();
     }
 
-    private void release(Object request, Object response, boolean isOnDisk)
-            throws ReflectiveOperationException {
-        if (isOnDisk) {
+    /** Returns whether the response to a request may be sent. */
+    private CompletableFuture<Boolean> decide(Object request) {
+        AbstractRequest body = CurrentRequest.readBody(request);
+        // A follower's response has the high watermark, up to which it would serve consumers.
+        boolean isOnlyReplicated =
+                body instanceof FetchRequest fetch && fetch.isFromFollower() && !doFollowersServeReads;
+        if (isOnlyReplicated) {
+            commit.requestRound(); // leader and follower flush at the same time
+        }
+        if (isOnlyReplicated || WITHOUT_RECORDS.contains(body.apiKey())) {
+            return CompletableFuture.completedFuture(!commit.hasGivenWay());
+        }
+        return pipeline.findRound(request);
+    }
+
+    private void release(Object request, Object response, boolean isAllowed) {
+        if (isAllowed) {
             super.offerLast(response);
-            KafkaLogs.get(processor, "wakeup");
-        } else { // the client tries again
-            channel.getClass()
-                    .getMethod("closeConnection", request.getClass(), Map.class)
-                    .invoke(channel, request, Map.of());
+            selector.wakeup();
+        } else {
+            tap.closeConnection(request);
         }
     }
 }

@@ -625,7 +625,8 @@ class KafkaSettings(KafkaNodeSettings):
         if self.joins:
             self._validate_joins(self.joins, ports)
         self._validate_listener_limits(ports)
-        self._validate_flush_intervals()
+        if self.allow_acks_from_memory:
+            raise_problems(self.find_endless_flush_intervals())
         check_principal_names(self.users)
         if self.users and not self.scram_listeners:
             raise ValueError(
@@ -637,8 +638,8 @@ class KafkaSettings(KafkaNodeSettings):
             raise_problems([self.find_replication_problem()])
         return self
 
-    def _validate_flush_intervals(self) -> None:
-        """Refuse intervals with which Kafka would flush rarely or never.
+    def find_endless_flush_intervals(self) -> list[str]:
+        """Return a message for each interval with which Kafka would flush rarely or never.
 
         strongbox's periodic flush leaves out each log that has an interval, of its topic or of its
         broker. Kafka's scheduler flushes those, and runs only once if its period is not positive.
@@ -646,13 +647,12 @@ class KafkaSettings(KafkaNodeSettings):
         minimums = {"log.flush.scheduler.interval.ms": 1}
         if self.allow_acks_from_memory:
             minimums |= {"log.flush.interval.ms": 0, "log.initial.task.delay.ms": 0}
-        for name, least in minimums.items():
-            if not least <= int(self.config.get(name, least)) <= _MAX_FLUSH_INTERVAL_MS:
-                raise ValueError(
-                    f"kafka_config: with {name} = {self.config[name]}, Kafka's periodic flush "
-                    f"would run rarely or never: remove it, or set {least} to "
-                    f"{_MAX_FLUSH_INTERVAL_MS}"
-                )
+        return [
+            f"kafka_config: with {name} = {self.config[name]}, Kafka's periodic flush would run "
+            f"rarely or never: remove it, or set {least} to {_MAX_FLUSH_INTERVAL_MS}"
+            for name, least in minimums.items()
+            if not least <= int(self.config.get(name, least)) <= _MAX_FLUSH_INTERVAL_MS
+        ]
 
     def _validate_listeners(self) -> dict[int, str]:
         """Validate the listeners' names and ports, and return the names by port."""

@@ -28,3 +28,17 @@ def read_records(folder):
         patch.object(disk_failures, "locate_hung_disks", lambda _: f"{folder}/hung.prom"),
     ):
         return disk_failures.read_disk_failures(("kafka",))
+
+
+@contextmanager
+def hanging_flushes(pid, seconds=3600):
+    """Delay each flush of a process, at most until the block ends. Its other writes go on."""
+    calls = "fsync,fdatasync"
+    command = ["strace", "-f", "-o", "/dev/null", "-e", f"trace={calls}"]
+    command += ["-e", f"inject={calls}:delay_enter={seconds}s", "-p", str(pid)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
+        try:
+            assert "attached" in tracer.stderr.readline()
+            yield
+        finally:
+            tracer.kill()

@@ -61,12 +61,16 @@ def test_weaker_setting_replaces_it_with_a_periodic_flush(config):
         *((_SCHEDULER, value, _WEAKER) for value in (_NEVER, 600_001, 0, -1)),
         *((_INTERVAL, value, _WEAKER) for value in (_NEVER, _NEVER - 1, 600_001, -1)),
         ("log.initial.task.delay.ms", _NEVER, _WEAKER),
-        (_SCHEDULER, _NEVER, {}),
     ],
 )
 def test_interval_that_ends_the_periodic_flush_is_refused(name, value, settings):
     with pytest.raises(SettingsError, match=f"{name} = {value}, .* rarely or never: remove it"):
         host(**settings, kafka_config={name: value})
+
+
+def test_endless_interval_is_only_named_while_records_are_flushed_before_their_acknowledgement():
+    (line,) = host(kafka_config={_SCHEDULER: _NEVER}).settings.find_endless_flush_intervals()
+    assert f"{_SCHEDULER} = {_NEVER}" in line
 
 
 def render(racks, **settings):
