@@ -4,7 +4,7 @@ Compares strongbox's default with strongbox acknowledging from memory, both with
 settings, and with stock Kafka that has log.flush.interval.messages=1 and its default clients. Stock
 brokers have the same JVM options, mTLS and ACLs, and otherwise Kafka's defaults.
 
-Runs Kafka 4.4 without a lab, and takes up to 36 GiB in /var/tmp, and 4 GiB of memory for each variant.
+Runs Kafka 4.4 without a lab, and takes up to 36 GiB in /var/tmp, and 5 GiB of memory for each variant.
 A variant has three brokers, each on its own XFS volume, without LUKS. Its one topic has three
 replicas, min.insync.replicas=2 and evenly spread leaders. The producers send messages of 1 KiB to
 random partitions, each as fast as its buffer of 32 MiB allows. One Java consumer reads them all.

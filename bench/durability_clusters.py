@@ -13,7 +13,7 @@ import signal
 import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -116,17 +116,26 @@ class Turn:
 
 
 class Cluster:
-    """A variant's brokers. They are suspended except during their own turns."""
+    """A variant's controller and brokers. They are suspended except during their own turns."""
 
     def __init__(
         self,
         variant: Variant,
-        brokers: Sequence[LocalBroker],
         local: LocalCluster,
+        folder: Path,
+        volume_mib: int,
         java: JavaClients,
     ) -> None:
-        self.variant, self.brokers, self._local, self._java = variant, brokers, local, java
-        self._load = Load(local.client_config(brokers[0], "CLIENT", "ssl"), topic="", partitions=0)
+        """Start the servers, without waiting for them."""
+        self.variant, self._local, self._java = variant, local, java
+        self._controller = local.start_controller(session_timeout_ms=_DAY_MS)
+        self.brokers = [
+            _start_broker(local, folder, number, variant, volume_mib)
+            for number in range(1, BROKERS + 1)
+        ]
+        self._load = Load(
+            local.client_config(self.brokers[0], "CLIENT", "ssl"), topic="", partitions=0
+        )
         self._topics_created = 0
 
     def take_turn(
@@ -173,8 +182,8 @@ class Cluster:
         self._signal(signal.SIGSTOP)
 
     def _signal(self, number: int) -> None:
-        for broker in self.brokers:
-            broker.process.send_signal(number)
+        for process in (self._controller, *(broker.process for broker in self.brokers)):
+            process.send_signal(number)
 
     def _measure(self, producers: JavaClients | LibrdkafkaProducers, seconds: float) -> Turn:
         meter = Meter(self.brokers)
@@ -209,7 +218,7 @@ class Cluster:
             logs = f"**/{old}-*"
             until(lambda: not any(any(it.folder.glob(logs)) for it in self.brokers), "the deletion")
         self._topics_created += 1
-        topic, config = f"load-{first.id}-{self._topics_created}", {"min.insync.replicas": "2"}
+        topic, config = f"load-{self._topics_created}", {"min.insync.replicas": "2"}
         self._local.create_topics(first, [topic], partitions, others, config, is_spread=True)
         self._load = replace(self._load, topic=topic, partitions=partitions)
         producer = LibrdkafkaProducers()
@@ -217,7 +226,10 @@ class Cluster:
         producer.stop()
 
 
-def _start_broker(local: LocalCluster, number: int, variant: Variant) -> LocalBroker:
+def _start_broker(
+    local: LocalCluster, folder: Path, number: int, variant: Variant, volume_mib: int
+) -> LocalBroker:
+    mount_volume(local, folder / f"broker{number}", volume_mib)
     fetchers = {} if variant.is_stock else choose_replica_fetchers(BROKERS)
     return local.start_broker(
         number,
@@ -239,26 +251,19 @@ def _favor_compilers(broker: LocalBroker) -> None:
 
 @contextmanager
 def start_clusters(variants: Sequence[Variant]) -> Iterator[list[Cluster]]:
-    """Start brokers for each variant, with one controller. The process must have one thread."""
+    """Start a cluster for each variant. The process must have one thread."""
     enter_own_network()
     volume_mib = _ALL_VOLUMES_MIB // (BROKERS * max(len(variants), 3))
-    with (
-        tempfile.TemporaryDirectory(prefix="bench-durability-", dir="/var/tmp") as folder,
-        LocalCluster(Path(folder), KAFKA_4) as local,
-        JavaClients() as java,
-    ):
-        local.start_controller(session_timeout_ms=_DAY_MS)
-        clusters = []
-        for index, variant in enumerate(variants):
-            numbers = range(index * BROKERS + 1, (index + 1) * BROKERS + 1)
-            for number in numbers:
-                mount_volume(local, Path(folder, f"broker{number}"), volume_mib)
-            brokers = [_start_broker(local, number, variant) for number in numbers]
-            clusters.append(Cluster(variant, brokers, local, java))
+    with ExitStack() as stack:
+        java, clusters = stack.enter_context(JavaClients()), []
+        for variant in variants:
+            temporary = tempfile.TemporaryDirectory(prefix="bench-durability-", dir="/var/tmp")
+            folder = Path(stack.enter_context(temporary))
+            local = stack.enter_context(LocalCluster(folder, KAFKA_4))
+            clusters.append(Cluster(variant, local, folder, volume_mib, java))
         for cluster in clusters:
             for broker in cluster.brokers:
                 until(broker.is_started, f"the start of broker {broker.id}")
                 _favor_compilers(broker)
-        for cluster in clusters:
             cluster.suspend()
         yield clusters
