@@ -7,6 +7,7 @@ with start_clusters([MEMORY, DEFAULT]) as (memory, default):
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import signal
@@ -166,24 +167,34 @@ class Cluster:
             turn = self._measure(producers, seconds)
             if rate:
                 turn = replace(turn, latencies=producers.finish()[round(rate * lead_in_s) :])
+                if math.inf in turn.latencies and not turn.problem:
+                    turn = replace(turn, problem="some messages were not acknowledged in time")
         except (LoadError, KafkaException) as error:
             turn = Turn(problem=str(error))
         finally:
             producers.stop()
             self._java.stop()
             self.suspend()
-        for broker in self.brokers:
-            if broker.process.poll() is not None:
-                turn = replace(turn, problem=f"broker {broker.id} has ended")
         return turn
 
     def suspend(self) -> None:
-        os.sync()  # no turn pays for this one's writeback, and no flush is suspended halfway
+        """Let the brokers finish the requests that they have received, and suspend them."""
+        meter = Meter(self.brokers)
+        for _ in range(20):
+            meter.start()
+            time.sleep(0.1)
+            if meter.read().cpu_s < 0.03:
+                break
+        os.sync()  # no turn pays for this one's writeback
         self._signal(signal.SIGSTOP)
 
     def _signal(self, number: int) -> None:
-        for process in (self._controller, *(broker.process for broker in self.brokers)):
-            process.send_signal(number)
+        self._controller.send_signal(number)
+        for broker in self.brokers:
+            if broker.process.poll() is not None:
+                log = "".join(path.read_text() for path in broker.folder.rglob("server.log"))
+                raise SystemExit(f"{log[-3000:]}\na broker of {self.variant.name} has ended")
+            broker.process.send_signal(number)
 
     def _measure(self, producers: JavaClients | LibrdkafkaProducers, seconds: float) -> Turn:
         meter = Meter(self.brokers)
