@@ -3,8 +3,9 @@
     python -m bench.acknowledged send PROPERTIES KIND...
     python -m bench.acknowledged find-lost PROPERTIES
 
-`send` writes numbers, as records, transactions or committed offsets. It prints a line once each
-kind is acknowledged and, when its input ends, the acknowledged numbers of each kind as JSON.
+`send` writes numbers, as records, records at full speed, transactions or committed offsets. It prints
+a line once each kind is acknowledged and, when its input ends, the acknowledged numbers of each kind
+as JSON.
 `find-lost` reads that JSON, and prints the numbers that Kafka does not have.
 """
 
@@ -17,6 +18,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
@@ -28,6 +30,12 @@ from lab.load import MAX_SECONDS, read_properties
 #: Each kind has a topic with this prefix. The offsets are those of its first partition.
 TOPIC_PREFIX, PARTITIONS = "cut-", 12
 _RECORDS_PER_SECOND = 200
+# At full speed, requests are small, so that each connection has many and the disks do not fill.
+_FAST = {"batch.num.messages": "4", "queue.buffering.max.messages": "500"}
+# Idempotence limits a connection to five unanswered requests.
+_FAST_PRODUCERS = [_FAST, _FAST | {"enable.idempotence": "false"}] * 2
+# About 20 MB for each cut.
+_MAX_FAST_RECORDS = 500_000
 _PATIENCE_S = 300
 # After a restart, the end of a partition can lag until its followers have fetched.
 _SETTLE_S = 30
@@ -36,23 +44,45 @@ _Client = dict[str, str]
 
 
 def _count_from_now() -> Iterator[int]:
-    """Return numbers above those of any earlier run, for a limited time."""
+    """Return numbers above those of any earlier run, for a limited time.
+
+    Each is a time in microseconds that precedes its use.
+    """
     deadline = time.monotonic() + MAX_SECONDS
     numbers = itertools.count(time.time_ns() // 1000)
     return itertools.takewhile(lambda _: time.monotonic() < deadline, numbers)
 
 
-def _send_records(client: _Client, acknowledge: Callable[[int], None]) -> None:
-    def note(number: int, error: KafkaError | None, _record: object) -> None:
-        if not error:
-            acknowledge(number)
+def _note(
+    acknowledge: Callable[[int], None], number: int, error: KafkaError | None, _record: object
+) -> None:
+    if not error:
+        acknowledge(number)
 
+
+def _send_records(client: _Client, acknowledge: Callable[[int], None]) -> None:
     producer = Producer(client)
     for number in _count_from_now():
         value, partition = f"{number:<1024}", number % PARTITIONS
-        producer.produce(f"{TOPIC_PREFIX}records", value, None, partition, partial(note, number))
+        note = partial(_note, acknowledge, number)
+        producer.produce(f"{TOPIC_PREFIX}records", value, None, partition, note)
         time.sleep(1 / _RECORDS_PER_SECOND)
         producer.poll(0)
+
+
+def _send_fast_records(client: _Client, acknowledge: Callable[[int], None]) -> None:
+    producers = [Producer(client | settings) for settings in _FAST_PRODUCERS]
+    numbers = itertools.islice(_count_from_now(), _MAX_FAST_RECORDS)
+    topic, number = f"{TOPIC_PREFIX}fast-records", next(numbers, None)
+    while number is not None:
+        for producer in producers:
+            producer.poll(0)
+            with suppress(BufferError):
+                while number is not None:
+                    note = partial(_note, acknowledge, number)
+                    producer.produce(topic, str(number), None, number % PARTITIONS, note)
+                    number = next(numbers, None)
+        time.sleep(0.005)
 
 
 def _start_transactional_producer(client: _Client) -> Producer:
@@ -82,7 +112,12 @@ def _send_offsets(client: _Client, acknowledge: Callable[[int], None]) -> None:
         time.sleep(0.02)
 
 
-SENDERS = {"records": _send_records, "transactions": _send_transactions, "offsets": _send_offsets}
+SENDERS = {
+    "records": _send_records,
+    "fast-records": _send_fast_records,
+    "transactions": _send_transactions,
+    "offsets": _send_offsets,
+}
 
 
 def _send(client: _Client, kinds: Sequence[str]) -> None:
@@ -108,7 +143,7 @@ def _find_lost(client: _Client, kind: str, numbers: Sequence[int]) -> list[int]:
             return [number for number in numbers if number > committed]
         if kind == "transactions":
             _start_transactional_producer(client)
-        consumer.assign([TopicPartition(TOPIC_PREFIX + kind, it, 0) for it in range(PARTITIONS)])
+        consumer.assign(_find_first_offsets(consumer, TOPIC_PREFIX + kind, min(numbers) // 1000))
         missing, ended = {*numbers}, set[int | None]()
         while missing and (
             record := consumer.poll(_SETTLE_S if len(ended) == PARTITIONS else _PATIENCE_S)
@@ -118,6 +153,18 @@ def _find_lost(client: _Client, kind: str, numbers: Sequence[int]) -> list[int]:
             elif error.code() == KafkaError._PARTITION_EOF:
                 ended.add(record.partition())
         return sorted(missing)
+
+
+def _find_first_offsets(consumer: Consumer, topic: str, since_ms: int) -> list[TopicPartition]:
+    """Return where to find the records since that time: at the start, unless Kafka knows better."""
+    times = [TopicPartition(topic, number, since_ms) for number in range(PARTITIONS)]
+    with suppress(KafkaException):  # a partition has no leader yet
+        found = consumer.offsets_for_times(times, _SETTLE_S)
+        return [
+            TopicPartition(topic, it.partition, 0 if it.error else max(it.offset, 0))
+            for it in found
+        ]
+    return [TopicPartition(topic, number, 0) for number in range(PARTITIONS)]
 
 
 def _read_committed_offset(consumer: Consumer) -> int:
@@ -137,7 +184,9 @@ def main() -> None:
     if command == "send":
         _send(client, kinds)
     acknowledged = json.load(sys.stdin)
-    print(json.dumps({kind: _find_lost(client, kind, it) for kind, it in acknowledged.items()}))
+    with ThreadPoolExecutor() as pool:
+        lost = pool.map(partial(_find_lost, client), acknowledged, acknowledged.values())
+        print(json.dumps(dict(zip(acknowledged, lost, strict=True))))
 
 
 if __name__ == "__main__":
