@@ -75,6 +75,7 @@ public final class Start {
         for (Replacement replacement : listReplacements()) {
             replacement.define();
         }
+        LogRecovery.patch();
     }
 
     public static void main(String[] arguments) throws Throwable {

@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import (
@@ -95,6 +95,9 @@ class LocalCluster(ExitStack):
         self._application = self._issue(folder / "orders", profiles.client(CLUSTER, APPLICATION))
 
     def start_controller(self, session_timeout_ms: int = 600_000) -> subprocess.Popen[bytes]:
+        """:param session_timeout_ms: by default so long that a stall fences no broker. A killed broker
+        can register again only after it.
+        """
         folder = self._folder / "controller"
         store = self._issue(folder / "controller", profiles.controller(CLUSTER, NAME))
         settings = {"controller_id": _CONTROLLER_ID, "controller_port": self._port}
@@ -102,7 +105,6 @@ class LocalCluster(ExitStack):
             settings=ControllerSettings.load({**settings, "kafka_archive": "kafka.tgz"}),
             declared=[_CONTROLLER_ID],
             super_users=host().settings.super_user_principals,
-            # A stall must fence no broker.
             of_cluster={"broker.session.timeout.ms": str(session_timeout_ms)},
             **self._shared_inputs(folder, store, _CONTROLLER_ID),
         )
@@ -167,6 +169,14 @@ class LocalCluster(ExitStack):
         config.write_text("\n".join([text, *lines]))
         self._format(str(config), "--no-initial-controllers")
         return LocalBroker(number, self._start(folder, [*options, *command]), folder, ports)
+
+    def restart(self, process: subprocess.Popen[bytes], folder: Path) -> subprocess.Popen[bytes]:
+        """Kill a server and start it again with an empty log, without waiting for it."""
+        process.kill()
+        process.wait()
+        for log in folder.rglob("server.log"):
+            log.write_text("")
+        return self._start(folder, cast("list[str]", process.args)[1:])
 
     def client_config(self, broker: LocalBroker, listener: str, protocol: str) -> dict[str, Any]:
         """Return librdkafka's settings: an operator's for INTERNAL, else those of `APPLICATION`."""
