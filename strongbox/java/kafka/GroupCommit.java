@@ -62,6 +62,7 @@ final class GroupCommit {
     static void start(Map<String, ?> configs) {
         DiskWatchdog watchdog;
         try {
+            FutureLogs.install();
             running = new GroupCommit();
             watchdog = new DiskWatchdog(running);
             ResponseGate.install(running, configs.get("replica.selector.class") != null);
