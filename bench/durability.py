@@ -12,7 +12,8 @@ random partitions, each as fast as its buffer of 32 MiB allows. One Java consume
 The variants take turns in rotating order, and the others' brokers are suspended meanwhile. A turn
 counts the messages that are acknowledged after a lead-in. Figures are medians. A ratio is the
 geometric mean of each round's ratio, with a 95% confidence interval; all rounds use the same JVMs.
-CPU time is the brokers', without their JIT compilers and the kernel's writeback.
+The brokers' CPU time excludes their JIT compilers and the kernel's writeback. With idempotence,
+librdkafka's threads spin while they wait for acknowledgements, and take CPU time from the brokers.
 
 Latency has its own turns, at --rate messages a second: by default 1,000, or 200 with more than 100
 partitions. Its percentiles are those of all these turns together.
@@ -95,7 +96,8 @@ def _describe(name: str, fast: _Turns, timed: _Turns) -> dict[str, str]:
     if fast.keys() - {MEMORY.name, STOCK.name, DEFAULT.name}:
         baselines["To default"] = DEFAULT.name
     cells |= {head: _compare(turns, fast[it]) for head, it in baselines.items() if it in fast}
-    cells["CPU, µs/message"] = f"{statistics.median(it.broker_us for it in turns):.0f}"
+    cells["Brokers, µs/message"] = f"{statistics.median(it.broker_us for it in turns):.0f}"
+    cells["Clients, µs/message"] = f"{statistics.median(it.client_us for it in turns):.0f}"
     cells["Idle, %"] = f"{statistics.median(it.idle_percent for it in turns):.0f}"
     if timed[name]:
         latencies = [latency for turn in timed[name] for latency in turn.latencies]
@@ -138,7 +140,7 @@ def _parse_options() -> argparse.Namespace:
     add("--partitions", type=int, nargs="+", default=[10, 1000], metavar="COUNT")
     add("--clients", nargs="+", choices=CLIENTS, default=CLIENTS)
     add("--producers", type=int, default=4)
-    add("--rounds", type=int, default=6)
+    add("--rounds", type=int, default=5)
     add("--seconds", type=float, default=4, help="of a turn, without its lead-in")
     add("--warm-up", type=float, default=150, metavar="SECONDS", help="of all variants and rows")
     add("--latency-rounds", type=int, default=1, help="0 skips the latency")
