@@ -7,7 +7,7 @@ brokers have the same JVM options, mTLS and ACLs, and otherwise Kafka's defaults
 Runs Kafka 4.4 without a lab, and takes up to 36 GiB in /var/tmp, and 5 GiB of memory for each variant.
 A variant has three brokers, each on its own XFS volume, without LUKS. Its one topic has three
 replicas, min.insync.replicas=2 and evenly spread leaders. The producers send messages of 1 KiB to
-random partitions, each as fast as its buffer of 32 MiB allows. One Java consumer reads them all.
+random partitions, each as fast as its buffer allows. One Java consumer reads them all.
 
 The variants take turns in rotating order, and the others' brokers are suspended meanwhile. A turn
 counts the messages that are acknowledged after a lead-in. Figures are medians. A ratio is the

@@ -1,6 +1,6 @@
 """The clients of bench.durability: producers in Java or with librdkafka, and Java's consumer.
 
-Producers send messages of 1 KiB to random partitions. At full speed, each keeps its buffer of 32 MiB
+Producers send messages of 1 KiB to random partitions. At full speed, each keeps its buffer
 full. At a rate, they take turns on a fixed schedule, and a latency runs from a message's scheduled
 time to its acknowledgement.
 """
@@ -132,7 +132,7 @@ class LibrdkafkaProducers:
         """Have each producer write a message to each of the first *partitions*."""
         config = {
             **load.connection,
-            "queue.buffering.max.kbytes": 32 << 10,  # as Java's producer
+            "queue.buffering.max.kbytes": 32 << 10,  # Java's default
             "delivery.report.only.error": not load.rate,
             "on_delivery": self._note_error,
             **settings,

@@ -135,7 +135,6 @@ def find_ineffective_settings(cluster: Cluster) -> list[str]:
     for name, node in cluster.brokers.items():
         for text in find_overridden_fallbacks(node.kafka.config if node.kafka else {}):
             hosts_by_text.setdefault(f"kafka_config: {text}", []).append(name)
-        # These are refused where records depend on that flush.
         for text in node.kafka.find_endless_flush_intervals() if node.kafka else ():
             hosts_by_text.setdefault(text, []).append(name)
     node = cluster.any_host

@@ -1,7 +1,9 @@
 package strongbox;
 
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.util.Collection;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Stream;
@@ -14,6 +16,9 @@ import java.util.stream.Stream;
  * place of the LogManager's map of future logs, which both ways to a replacement read first.
  */
 final class FutureLogs extends ConcurrentHashMap<Object, Object> {
+    private static final String END_OF_MOVE = "replaceCurrentWithFutureLog";
+    private static final String SEARCH_AT_START = "findAbandonedFutureLogs";
+
     private final Object manager;
 
     private FutureLogs(Object manager) {
@@ -24,6 +29,10 @@ final class FutureLogs extends ConcurrentHashMap<Object, Object> {
     @SuppressWarnings("unchecked")
     static void install() throws ReflectiveOperationException {
         Object manager = KafkaLogs.findLogManager();
+        List<String> methods = Stream.of(manager.getClass().getDeclaredMethods()).map(Method::getName).toList();
+        if (!methods.containsAll(List.of(END_OF_MOVE, SEARCH_AT_START))) {
+            throw new NoSuchMethodException("the LogManager ends moves in another way");
+        }
         Object owner = manager;
         Field field = CurrentRequest.openField(manager.getClass(), "futureLogs");
         if (!(field.get(owner) instanceof Map)) { // Kafka 3 wraps the map in a Pool
@@ -43,7 +52,7 @@ final class FutureLogs extends ConcurrentHashMap<Object, Object> {
     @Override
     public Object get(Object partition) {
         Object copy = super.get(partition);
-        if (copy != null && isCalledBy("replaceCurrentWithFutureLog")) {
+        if (copy != null && isCalledBy(END_OF_MOVE)) {
             flush(copy);
         }
         return copy;
@@ -55,7 +64,7 @@ final class FutureLogs extends ConcurrentHashMap<Object, Object> {
      */
     @Override
     public Collection<Object> values() {
-        if (isEmpty() || !isCalledBy("findAbandonedFutureLogs")) {
+        if (isEmpty() || !isCalledBy(SEARCH_AT_START)) {
             return super.values();
         }
         Collection<Object> complete = super.values().stream().filter(copy -> !isBehind(copy)).toList();

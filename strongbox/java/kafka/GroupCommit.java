@@ -12,6 +12,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.LongAdder;
 import javax.net.ssl.SSLException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -46,6 +47,7 @@ final class GroupCommit {
     private final KafkaLogs logs = new KafkaLogs(task);
     private final ExecutorService pool = Executors.newFixedThreadPool(THREADS, GroupCommit::createThread);
     private final Map<Thread, String> busyDirectories = new ConcurrentHashMap<>();
+    private final LongAdder endedFlushes = new LongAdder();
     private final Class<?> fetcher = Class.forName("kafka.server.ReplicaFetcherThread");
     private final Class<?> markerSender =
             Class.forName("kafka.coordinator.transaction.TransactionMarkerChannelManager");
@@ -102,22 +104,23 @@ final class GroupCommit {
         return Set.copyOf(busyDirectories.values());
     }
 
+    long countFlushes() {
+        return endedFlushes.sum();
+    }
+
     boolean hasGivenWay() {
         return !resumption.isDone();
     }
 
-    /** Refuses all that wait for a round, and all later ones until {@link #resume}. */
-    void giveWay() {
+    /** Refuses all that wait for a round, and all later ones until the caller completes the result. */
+    CompletableFuture<Void> giveWay() {
         List<Round> refused;
         synchronized (this) {
             resumption = new CompletableFuture<>();
             refused = List.of(current, next);
         }
         refused.forEach(round -> round.isOnDisk.complete(false));
-    }
-
-    void resume() {
-        resumption.complete(null);
+        return resumption;
     }
 
     /**
@@ -125,7 +128,7 @@ final class GroupCommit {
      *
      * <p>A follower's fetch tells the leader what the follower has. A transaction's markers must not
      * outlive the decision to commit. A leader whose own disk hangs must not remove its followers
-     * from the ISR. And a broker that has given way sends no heartbeat, so that it is fenced.
+     * from the ISR.
      */
     static void awaitBeforeRequest() throws SSLException {
         GroupCommit commit = running;
@@ -137,10 +140,11 @@ final class GroupCommit {
                 commit.fetcher.isInstance(thread)
                         || commit.markerSender.isInstance(thread)
                         || thread.getName().endsWith("-alter-partition-channel-manager");
-        if (needsRound || thread.getName().endsWith("-heartbeat-channel-manager")) {
-            commit.resumption.join();
+        if (!needsRound) {
+            return;
         }
-        if (needsRound && !commit.requestRound().join()) {
+        commit.resumption.join(); // or the thread would log a failure each second
+        if (!commit.requestRound().join()) {
             throw new SSLException("a log could not be flushed");
         }
     }
@@ -151,16 +155,20 @@ final class GroupCommit {
         return thread;
     }
 
-    /** Repeats the work in a thread of its own, and halts the broker if it throws. */
+    /** Repeats the work in a thread of its own. */
     private static void repeat(BackgroundTask.Check work) {
-        createThread(() -> repeatOrHalt(work)).start();
+        Runnable loop =
+                () -> {
+                    while (true) {
+                        runOrHalt(work);
+                    }
+                };
+        createThread(loop).start();
     }
 
-    private static void repeatOrHalt(BackgroundTask.Check work) {
+    static void runOrHalt(BackgroundTask.Check work) {
         try {
-            while (true) {
-                work.run();
-            }
+            work.run();
         } catch (Exception | Error failed) {
             try {
                 LOG.error("Stopping, as records can no longer be flushed", failed);
@@ -208,6 +216,7 @@ final class GroupCommit {
             busyDirectories.put(Thread.currentThread(), directory);
             boolean isFlushed = flush.call();
             busyDirectories.remove(Thread.currentThread());
+            endedFlushes.increment();
             return isFlushed;
         };
     }

@@ -13,7 +13,6 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.network.KafkaChannel;
 import org.apache.kafka.common.network.KafkaChannel.ChannelMuteEvent;
 import org.apache.kafka.common.network.KafkaChannel.ChannelMuteState;
@@ -175,7 +174,7 @@ final class ProducePipeline {
                 setReading(lane.connection, false);
                 tap.putAdmitted(lane.heldRequest);
             }
-        } catch (IOException | KafkaException refusedLogin) {
+        } catch (IOException | RuntimeException refusedLogin) {
             tap.closeConnection(lane.heldRequest);
         }
     }

@@ -12,7 +12,8 @@ import org.apache.kafka.common.requests.SaslHandshakeRequest;
  *
  * <p>A network thread answers such a login at once, ahead of earlier responses. But if the last one
  * began under a second ago, it passes the request on as any other. So that time is moved into the
- * future while responses are outstanding.
+ * future while responses are outstanding. If the session expires meanwhile, Kafka closes the
+ * connection, as for any other request.
  */
 final class Reauthentication {
     private static final long FAR_NS = 1L << 62;

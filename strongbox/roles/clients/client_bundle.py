@@ -110,6 +110,9 @@ _WRITE_SETTINGS = {"acks": "all", "enable.idempotence": "true", "linger.ms": "5"
 _REQUEST_TIMEOUT_MS = "20000"
 JAVA_WRITE_SETTINGS = _WRITE_SETTINGS | {
     "batch.size": "65536",
+    # Each batch takes its full size. This holds 2,048, as Kafka's defaults do: with fewer, a
+    # producer for 1,000 partitions sends batches of one or two records.
+    "buffer.memory": "134217728",
     "request.timeout.ms": _REQUEST_TIMEOUT_MS,
 }
 LIBRDKAFKA_WRITE_SETTINGS = _WRITE_SETTINGS | {"socket.timeout.ms": _REQUEST_TIMEOUT_MS}

@@ -54,7 +54,7 @@ PROTOCOLS = ("TLSv1.3", "TLSv1.2")
 
 _LEAST_HEAP_MIB = 256
 _NEW = "kafka_new_properties"
-_MAX_FLUSH_INTERVAL_MS = 600_000
+_MAX_FLUSH_INTERVAL_MS, _NO_INTERVAL = 600_000, 2**63 - 1
 # Names of built-in listeners, and of a broker's other keystores.
 _RESERVED = ("INTERNAL", "CLIENT", "CONTROLLER", "ZOOKEEPER", "PLAINTEXT")
 
@@ -625,8 +625,6 @@ class KafkaSettings(KafkaNodeSettings):
         if self.joins:
             self._validate_joins(self.joins, ports)
         self._validate_listener_limits(ports)
-        if self.allow_acks_from_memory:
-            raise_problems(self.find_endless_flush_intervals())
         check_principal_names(self.users)
         if self.users and not self.scram_listeners:
             raise ValueError(
@@ -646,7 +644,9 @@ class KafkaSettings(KafkaNodeSettings):
         """
         minimums = {"log.flush.scheduler.interval.ms": 1}
         if self.allow_acks_from_memory:
-            minimums |= {"log.flush.interval.ms": 0, "log.initial.task.delay.ms": 0}
+            minimums["log.initial.task.delay.ms"] = 0
+            if int(self.config.get("log.flush.interval.ms", _NO_INTERVAL)) != _NO_INTERVAL:
+                minimums["log.flush.interval.ms"] = 0
         return [
             f"kafka_config: with {name} = {self.config[name]}, Kafka's periodic flush would run "
             f"rarely or never: remove it, or set {least} to {_MAX_FLUSH_INTERVAL_MS}"

@@ -1,8 +1,9 @@
 """Which brokers flush before they acknowledge, and what the plan says when that begins."""
 
+import re
+
 import pytest
 
-from strongbox.engine.settings import SettingsError
 from strongbox.roles.kafka.deploy import describe_new_flush
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host.broker_probe import ObservedBroker, parse_durability
@@ -59,18 +60,19 @@ def test_weaker_setting_replaces_it_with_a_periodic_flush(config):
     ("name", "value", "settings"),
     [
         *((_SCHEDULER, value, _WEAKER) for value in (_NEVER, 600_001, 0, -1)),
-        *((_INTERVAL, value, _WEAKER) for value in (_NEVER, _NEVER - 1, 600_001, -1)),
+        *((_INTERVAL, value, _WEAKER) for value in (_NEVER - 1, 600_001, -1)),
         ("log.initial.task.delay.ms", _NEVER, _WEAKER),
+        (_SCHEDULER, _NEVER, {}),
     ],
 )
-def test_interval_that_ends_the_periodic_flush_is_refused(name, value, settings):
-    with pytest.raises(SettingsError, match=f"{name} = {value}, .* rarely or never: remove it"):
-        host(**settings, kafka_config={name: value})
+def test_interval_that_ends_the_periodic_flush_is_named(name, value, settings):
+    (line,) = host(**settings, kafka_config={name: value}).settings.find_endless_flush_intervals()
+    assert re.search(f"{name} = {value}, .* rarely or never: remove it", line)
 
 
-def test_endless_interval_is_only_named_while_records_are_flushed_before_their_acknowledgement():
-    (line,) = host(kafka_config={_SCHEDULER: _NEVER}).settings.find_endless_flush_intervals()
-    assert f"{_SCHEDULER} = {_NEVER}" in line
+@pytest.mark.parametrize("config", [{}, {_INTERVAL: _NEVER}, {_INTERVAL: 1000, _SCHEDULER: 1000}])
+def test_intervals_that_keep_a_periodic_flush_are_not_named(config):
+    assert host(**_WEAKER, kafka_config=config).settings.find_endless_flush_intervals() == []
 
 
 def render(racks, **settings):

@@ -1,0 +1,43 @@
+package strongbox;
+
+import java.lang.reflect.Method;
+import java.util.concurrent.CompletableFuture;
+import org.apache.kafka.queue.EventQueue;
+
+/**
+ * A broker's sessions with the KRaft controller and with ZooKeeper. During a migration it has both.
+ * Without them, the controller moves its leaderships and removes it from the ISRs.
+ */
+final class ClusterSession {
+    // Null without KRaft.
+    private EventQueue heartbeats;
+    // Null without ZooKeeper.
+    private Object zookeeperClient;
+    private Method getSession;
+    private Method renewSession;
+
+    ClusterSession() throws ReflectiveOperationException {
+        Object broker = KafkaLogs.findByGauge("KafkaBroker", "BrokerState");
+        Object lifecycle = KafkaLogs.get(broker, "lifecycleManager");
+        if (lifecycle != null) {
+            heartbeats = (EventQueue) KafkaLogs.readField(lifecycle, "KafkaEventQueue");
+        }
+        if (broker.getClass().getSimpleName().equals("KafkaServer")) {
+            zookeeperClient = KafkaLogs.readField(KafkaLogs.get(broker, "zkClient"), "ZooKeeperClient");
+            getSession = zookeeperClient.getClass().getMethod("currentZooKeeper");
+            renewSession = zookeeperClient.getClass().getMethod("forceReinitialize");
+        }
+    }
+
+    /** Ends the sessions until the resumption, and returns when new ones are begun. */
+    void suspendUntil(CompletableFuture<Void> resumption) throws Exception {
+        if (heartbeats != null) {
+            heartbeats.prepend(resumption::join); // that queue's thread sends them
+        }
+        if (zookeeperClient != null) {
+            ((AutoCloseable) getSession.invoke(zookeeperClient)).close();
+            resumption.join();
+            renewSession.invoke(zookeeperClient);
+        }
+    }
+}
