@@ -58,6 +58,7 @@ public final class SpreadRecords {
             }
             if (words[0].equals("stop")) {
                 turn = new SpreadRecords();
+                System.gc();
             }
         }
         Runtime.getRuntime().halt(0);

@@ -15,7 +15,7 @@ geometric mean of each round's ratio, with a 95% confidence interval; all rounds
 The brokers' CPU time excludes their JIT compilers and the kernel's writeback. With idempotence,
 librdkafka's threads spin while they wait for acknowledgements, and take CPU time from the brokers.
 
-Latency has its own turns, at --rate messages a second: by default 1,000, or 200 with more than 100
+Latency has its own turns, at --rate messages a second: by default 400, or 80 with more than 100
 partitions. Its percentiles are those of all these turns together.
 
 --compare adds a variant of strongbox's default. A CHANGE is broker:PROPERTY=VALUE, jvm:OPTION,
@@ -46,7 +46,14 @@ from bench.own_lab import say
 
 # Each round's turn, by the variant's name.
 _Turns = Mapping[str, Sequence[Turn]]
-_LATENCY_TURN_S = 3
+# Batches reach their size only once the producers' buffers are full.
+_LEAD_IN_S = 4
+_LATENCY_TURN_S = 5
+
+
+def _choose_rate(row: Row) -> int:
+    """Return messages per second that brokers sustain with a request for each."""
+    return 400 if row.partitions <= 100 else 80
 
 
 def warm_up(clusters: Sequence[Cluster], row: Row, seconds: float) -> None:
@@ -57,7 +64,7 @@ def warm_up(clusters: Sequence[Cluster], row: Row, seconds: float) -> None:
     """
     half = seconds / len(clusters) / 2
     for cluster in clusters:
-        for rate in (2000, 0):
+        for rate in (2 * _choose_rate(row), 0):
             # Short turns leave the volume room.
             count = max(round(half / 5), 1)
             for _ in range(count):
@@ -73,7 +80,7 @@ def take_rounds(
     for number in range(1, rounds + 1):
         for cluster in order:
             turn = cluster.take_turn(
-                row, seconds=seconds, lead_in_s=0.5 if rate else 1.5, rate=rate
+                row, seconds=seconds, lead_in_s=_LEAD_IN_S, rate=rate
             )
             turns[cluster.variant.name].append(turn)
             say(f"{row}, {'latency' if rate else 'round'} {number}, {cluster.variant.name}: {turn}")
@@ -141,8 +148,8 @@ def _parse_options() -> argparse.Namespace:
     add("--clients", nargs="+", choices=CLIENTS, default=CLIENTS)
     add("--producers", type=int, default=4)
     add("--rounds", type=int, default=5)
-    add("--seconds", type=float, default=4, help="of a turn, without its lead-in")
-    add("--warm-up", type=float, default=150, metavar="SECONDS", help="of all variants and rows")
+    add("--seconds", type=float, default=6, help="of a turn, without its lead-in")
+    add("--warm-up", type=float, default=300, metavar="SECONDS", help="of all variants and rows")
     add("--latency-rounds", type=int, default=1, help="0 skips the latency")
     add("--rate", type=int, metavar="MESSAGES")
     add("--no-stock", action="store_true")
@@ -173,7 +180,7 @@ def main() -> None:
             share = (3 if row is rows[0] else 1) / (len(rows) + 2)
             warm_up(clusters, row, options.warm_up * share)
             fast = take_rounds(clusters, row, options.rounds, options.seconds)
-            rate = options.rate or (1000 if row.partitions <= 100 else 200)
+            rate = options.rate or _choose_rate(row)
             timed = take_rounds(clusters, row, options.latency_rounds, _LATENCY_TURN_S, rate)
             lines += [{"Partitions": str(row), **_describe(name, fast, timed)} for name in fast]
             say(f"after {time.monotonic() - start:.0f} s:\n{_format(lines[-len(fast) :])}")

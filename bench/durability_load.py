@@ -68,7 +68,9 @@ class JavaClients(ExitStack):
     def __init__(self) -> None:
         super().__init__()
         source = Path(__file__).with_name("SpreadRecords.java")
-        options = ["-XX:+UseSerialGC", "-Xms768m", "-Dkeystore.pkcs12.keyPbeIterationCount=1"]
+        # A collection would copy the producers' buffers, so the heap has room for a whole turn.
+        heap = ["-XX:+UseSerialGC", "-Xms3g", "-Xmn2500m", "-XX:+AlwaysPreTouch"]
+        options = [*heap, "-Dkeystore.pkcs12.keyPbeIterationCount=1"]
         command = ["java", *options, "-Dlog4j2.level=OFF", "-cp", f"{jars(KAFKA_4)}/*", str(source)]
         self.process = self.enter_context(
             subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

@@ -100,9 +100,8 @@ def test_replicas_take_over_and_the_last_one_keeps_its_records(brokers, hang):
     stored, only_copy = brokers.create_topic(topic), brokers.create_topic(single, replicas=1)
     with brokers.writing(topic, stored) as send, hang(brokers.first):
         assert send().flush(WAIT_S) == 0
-        partition = brokers.describe(topic)
-        assert partition.leader != 1
-        assert set(partition.isr) == {2, 3}
+        until(lambda: set(brokers.describe(topic).isr) == {2, 3}, "the others to take over")
+        until(lambda: read_records(brokers.first.folder), "the report")
         (report,) = read_records(brokers.first.folder)
         assert (report.is_hung, report.folder) == (True, f"{brokers.first.folder}/kafka/data")
         with brokers.connect_to_first() as client, pytest.raises(ConnectionError):
