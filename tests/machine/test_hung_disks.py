@@ -50,6 +50,19 @@ class _Brokers:
     def connect_to_first(self):
         return closing(PipeliningClient(self._cluster.client_config(self.first, "CLIENT", "ssl")))
 
+    def count_fencings(self):
+        logs = self.first.folder.parent.glob("controller/**/*.log")
+        return sum(it.read_bytes().count(b"Fencing broker") for it in logs)
+
+    def does_first_answer(self):
+        """Fail if it lists no broker, after which librdkafka may never connect again."""
+        try:
+            with self.connect_to_first() as client:
+                assert kafka_api.parse_metadata(client.ask(kafka_api.metadata_request([]))).brokers
+        except OSError:
+            return False
+        return True
+
     def wait_until_all_have_returned(self, topic, replicas=3):
         until(lambda: not any(read_records(it.folder) for it in self.all), "the reports' end")
         until(lambda: len(self.describe(topic).isr) == replicas, "a full ISR")
@@ -114,13 +127,15 @@ def test_replicas_take_over_and_the_last_one_keeps_its_records(brokers, hang):
 @pytest.mark.parametrize("hang", [_hang_flushes, _freeze])
 def test_cluster_returns_after_all_disks_have_hung(brokers, hang):
     topic = f"everywhere{hang.__name__}"
-    stored = brokers.create_topic(topic)
+    stored, fencings = brokers.create_topic(topic), brokers.count_fencings()
     with brokers.writing(topic, stored) as send, ExitStack() as disks:
         for broker in brokers.all:
             disks.enter_context(hang(broker))
         send()
         until(lambda: all(read_records(it.folder) for it in brokers.all), "all to give way")
-        assert send().flush(12) > 0  # the controller fences them meanwhile
+        until(lambda: brokers.count_fencings() >= fencings + 3, "all to be fenced")
+        disks.close()
+        until(brokers.does_first_answer, "the first broker's return", every_s=0)
     brokers.wait_until_all_have_returned(topic)
     assert read_values(brokers.config, topic) == stored
 

@@ -2,6 +2,7 @@ package strongbox;
 
 import java.lang.reflect.Method;
 import java.util.concurrent.CompletableFuture;
+import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.queue.EventQueue;
 
 /**
@@ -9,6 +10,9 @@ import org.apache.kafka.queue.EventQueue;
  * Without them, the controller moves its leaderships and removes it from the ISRs.
  */
 final class ClusterSession {
+    private final Object metadata;
+    private final Method listBrokers;
+    private volatile boolean wasSuspended;
     // Null without KRaft.
     private EventQueue heartbeats;
     // Null without ZooKeeper.
@@ -18,6 +22,8 @@ final class ClusterSession {
 
     ClusterSession() throws ReflectiveOperationException {
         Object broker = KafkaLogs.findByGauge("KafkaBroker", "BrokerState");
+        metadata = KafkaLogs.get(broker, "metadataCache");
+        listBrokers = metadata.getClass().getMethod("getAliveBrokerNodes", ListenerName.class);
         Object lifecycle = KafkaLogs.get(broker, "lifecycleManager");
         if (lifecycle != null) {
             heartbeats = (EventQueue) KafkaLogs.readField(lifecycle, "KafkaEventQueue");
@@ -31,6 +37,7 @@ final class ClusterSession {
 
     /** Ends the sessions until the resumption, and returns when new ones are begun. */
     void suspendUntil(CompletableFuture<Void> resumption) throws Exception {
+        wasSuspended = true;
         if (heartbeats != null) {
             heartbeats.prepend(resumption::join); // that queue's thread sends them
         }
@@ -38,6 +45,18 @@ final class ClusterSession {
             ((AutoCloseable) getSession.invoke(zookeeperClient)).close();
             resumption.join();
             renewSession.invoke(zookeeperClient);
+        }
+    }
+
+    /**
+     * Returns whether its metadata lists no broker, as for a moment after all have given way.
+     * librdkafka would forget every broker, and may not find one again (its issue 5301).
+     */
+    boolean knowsNoBroker(ListenerName listener) {
+        try {
+            return wasSuspended && KafkaLogs.toCollection(listBrokers.invoke(metadata, listener)).isEmpty();
+        } catch (ReflectiveOperationException unknown) {
+            throw new IllegalStateException(unknown);
         }
     }
 }

@@ -27,12 +27,13 @@ final class DiskWatchdog {
     private static final int TOTAL_LIMIT_S = 80;
 
     private final GroupCommit commit;
-    private final ClusterSession session = new ClusterSession();
+    private final ClusterSession session;
     private final ExecutorService logThread = Executors.newSingleThreadExecutor(GroupCommit::createThread);
     private final ExecutorService sessionThread = Executors.newSingleThreadExecutor(GroupCommit::createThread);
 
-    DiskWatchdog(GroupCommit commit) throws ReflectiveOperationException {
+    DiskWatchdog(GroupCommit commit, ClusterSession session) {
         this.commit = commit;
+        this.session = session;
         HungDisks.report(Set.of()); // loads that class while the disks respond
     }
 

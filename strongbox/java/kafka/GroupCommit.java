@@ -43,6 +43,8 @@ final class GroupCommit {
     private static final long SECOND_NS = TimeUnit.SECONDS.toNanos(1);
     private static volatile GroupCommit running;
 
+    final ClusterSession session = new ClusterSession();
+
     private final BackgroundTask task = BackgroundTask.named("commit");
     private final KafkaLogs logs = new KafkaLogs(task);
     private final ExecutorService pool = Executors.newFixedThreadPool(THREADS, GroupCommit::createThread);
@@ -66,7 +68,7 @@ final class GroupCommit {
         try {
             FutureLogs.install();
             running = new GroupCommit();
-            watchdog = new DiskWatchdog(running);
+            watchdog = new DiskWatchdog(running, running.session);
             ResponseGate.install(running, configs.get("replica.selector.class") != null);
         } catch (ReflectiveOperationException | RuntimeException unknown) {
             throw new IllegalStateException(

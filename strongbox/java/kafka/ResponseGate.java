@@ -101,6 +101,10 @@ final class ResponseGate extends LinkedBlockingDeque<Object> {
         if (isOnlyReplicated) {
             commit.requestRound(); // leader and follower flush at the same time
         }
+        if (body.apiKey() == ApiKeys.METADATA
+                && commit.session.knowsNoBroker(CurrentRequest.readContext(request).listenerName)) {
+            return CompletableFuture.completedFuture(false);
+        }
         if (isOnlyReplicated || WITHOUT_RECORDS.contains(body.apiKey())) {
             return CompletableFuture.completedFuture(!commit.hasGivenWay());
         }
