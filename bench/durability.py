@@ -79,9 +79,7 @@ def take_rounds(
     order = [*clusters]
     for number in range(1, rounds + 1):
         for cluster in order:
-            turn = cluster.take_turn(
-                row, seconds=seconds, lead_in_s=_LEAD_IN_S, rate=rate
-            )
+            turn = cluster.take_turn(row, seconds=seconds, lead_in_s=_LEAD_IN_S, rate=rate)
             turns[cluster.variant.name].append(turn)
             say(f"{row}, {'latency' if rate else 'round'} {number}, {cluster.variant.name}: {turn}")
         order.append(order.pop(0))

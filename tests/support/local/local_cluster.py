@@ -95,8 +95,8 @@ class LocalCluster(ExitStack):
         self._application = self._issue(folder / "orders", profiles.client(CLUSTER, APPLICATION))
 
     def start_controller(self, session_timeout_ms: int = 600_000) -> subprocess.Popen[bytes]:
-        """:param session_timeout_ms: by default so long that a stall fences no broker. A killed broker
-        can register again only after it.
+        """:param session_timeout_ms: by default so long that a stall fences no broker. A killed
+        broker can register again only after it.
         """
         folder = self._folder / "controller"
         store = self._issue(folder / "controller", profiles.controller(CLUSTER, NAME))
