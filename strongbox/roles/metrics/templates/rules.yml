@@ -8,7 +8,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: 'Prometheus cannot scrape {{ $labels.instance }} ({{ $labels.service }})'
-      description: The host is down, its main volume hangs, its volumes are closed after a reboot, or its service was stopped. Clients use the other nodes meanwhile. Run `strongbox run unlock` to open the volumes; strongbox run site starts stopped services.
+      description: The host is down, its volumes are closed after a reboot, or its service was stopped. Clients use the other nodes meanwhile. Run `strongbox run unlock` to open the volumes; strongbox run site starts stopped services.
   - alert: ServiceDown
     expr: node_systemd_unit_state{name=~"(kafka|kafka-connect|kafka-controller|zookeeper).service",state="active",job="kafka-strongbox"} == 0
     for: 5m
