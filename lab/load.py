@@ -204,10 +204,9 @@ class _Receiver(threading.Thread):
             if value is None or partition is None or offset is None:
                 continue
             self.next[partition] = offset + 1
-            run, count, *_ = value.decode().split(":")
-            if run != self.run_id:
-                continue
-            sequence = int(count)
+            if not value.startswith(f"{self.run_id}:".encode()):
+                continue  # of another producer
+            sequence = int(value.split(b":")[1])
             self.seen[sequence] += 1
             if sequence <= self.last.get(partition, -1) and self.seen[sequence] == 1:
                 self.out_of_order += 1
