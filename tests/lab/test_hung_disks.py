@@ -10,11 +10,13 @@ from tests.support.cluster.run_results import nothing_lost
 from tests.support.cluster.server_restarts import active_controller
 from tests.support.cluster.topologies import KRAFT, ZOOKEEPER_BROKERS, on
 from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
 from tests.support.local.disk_failures import hanging_flushes
 from tests.support.monitoring.prometheus import programs as programs
 from tests.support.monitoring.prometheus import watching
 from tests.support.scenarios.steady_producers import steady_producers
 
+pytestmark = takes_long
 _TOPIC = "hanging"
 
 
@@ -32,7 +34,7 @@ def _find_broker_process(cluster, host):
     raise AssertionError(f"{host} runs no broker")
 
 
-@on(long=(KRAFT, ZOOKEEPER_BROKERS))
+@on(KRAFT, ZOOKEEPER_BROKERS)
 def test_other_brokers_take_over_without_a_loss_or_a_duplicate(cluster, programs, tmp_path):
     # With ZooKeeper, one broker is the controller, and must hand that over too.
     host = active_controller(cluster) if cluster.zookeepers else "kafka1"
