@@ -26,7 +26,7 @@ _DISKS = ("first", "second")
 class _TwoDisks:
     def __init__(self, cluster):
         self._cluster = cluster
-        self._controller = cluster.start_controller(session_ms=9000)
+        self._controller = cluster.start_controller(session_timeout_ms=9000)
         self.broker = cluster.start_broker(
             1, {}, options=[JAVA[1]], data_volumes=_DISKS, kafka_heap=HEAP,
             properties={"replica.fetch.backoff.ms": 100},
