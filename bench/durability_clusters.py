@@ -34,7 +34,7 @@ CLIENTS = ("java", "librdkafka")
 _ALL_VOLUMES_MIB = 36 << 10
 _DAY_MS = 86_400_000
 _OF_ALL_BROKERS = {
-    # A suspended broker must keep its connections, and its place among the in-sync replicas.
+    # A suspended broker must keep its connections, and its place in the ISRs.
     "replica.lag.time.max.ms": _DAY_MS,
     "request.timeout.ms": _DAY_MS,
     "connections.max.idle.ms": _DAY_MS,
