@@ -56,12 +56,13 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-from bench.broker_work import Meter, make_orders, mount_volume
+from bench.broker_work import Meter, make_orders
 from bench.delayed_loopback import enter_own_network, round_trip
 from bench.figures import format_ratio, percentile, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
 from tests.support.local.local_cluster import LocalCluster
+from tests.support.local.volumes import mount_volume
 
 _PARTITIONS_PER_TOPIC = 10
 # librdkafka visits all its partitions for each request, and would be the bottleneck.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-import subprocess
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -12,23 +11,9 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from tests.support.local.local_cluster import LocalBroker, LocalCluster
+from tests.support.local.local_cluster import LocalBroker
 
 _WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
-
-
-def mount_volume(cluster: LocalCluster, target: Path, mib: int) -> None:
-    """Mount a new XFS file system until the cluster ends."""
-    image = target.with_suffix(".img")
-    target.mkdir()
-    subprocess.run(["truncate", "--size", f"{mib}M", image], check=True)
-    subprocess.run(["mkfs.xfs", "-q", image], check=True)
-    # Direct I/O, or a flush would copy its data into a second page cache.
-    attach = ["losetup", "--find", "--show", "--direct-io=on", str(image)]
-    device = subprocess.check_output(attach, text=True).strip()
-    cluster.callback(subprocess.run, ["losetup", "--detach", device], check=True)
-    subprocess.run(["mount", "-o", "noatime", device, target], check=True)
-    cluster.callback(subprocess.run, ["umount", target], check=True)
 
 
 @cache

@@ -21,7 +21,7 @@ from pathlib import Path
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from bench.broker_work import Meter, mount_volume, read_cpu_ns
+from bench.broker_work import Meter, read_cpu_ns
 from bench.delayed_loopback import enter_own_network
 from bench.durability_load import BROKERS, JavaClients, LibrdkafkaProducers, Load, LoadError
 from lab.dist.__main__ import KAFKA_4
@@ -29,6 +29,7 @@ from strongbox.roles.clients.client_bundle import JAVA_WRITE_SETTINGS, LIBRDKAFK
 from strongbox.services.sizing import choose_replica_fetchers
 from tests.support.execution.speed import WAIT_S, until
 from tests.support.local.local_cluster import LocalBroker, LocalCluster
+from tests.support.local.volumes import mount_volume
 
 CLIENTS = ("java", "librdkafka")
 _ALL_VOLUMES_MIB = 36 << 10

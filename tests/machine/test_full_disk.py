@@ -2,7 +2,6 @@
 
 import itertools
 import os
-import subprocess
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
@@ -14,24 +13,12 @@ from tests.support.execution.thorough import takes_long
 from tests.support.local.access import HEAP
 from tests.support.local.local_cluster import LocalCluster
 from tests.support.local.records import read_values, write_records
+from tests.support.local.volumes import mount_volume
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 _FULL = "No space left on device"
 _PARTITIONS = 12
-_SMALLEST_XFS = 300 * 2**20
-
-
-@contextmanager
-def _mounted(image, folder):
-    image.touch()
-    os.truncate(image, _SMALLEST_XFS)
-    folder.mkdir(parents=True)
-    subprocess.run(["mkfs.xfs", "-q", image], check=True)
-    subprocess.run(["mount", "-o", "loop", image, folder], check=True)
-    try:
-        yield folder
-    finally:
-        subprocess.run(["umount", folder], check=True)
+_SMALLEST_XFS_MIB = 300
 
 
 @contextmanager
@@ -70,10 +57,9 @@ def servers(request, tmp_path_factory):
         "second volume": "broker2/second",
     }
     with ExitStack() as stack:
-        volumes = {
-            name: stack.enter_context(_mounted(root / f"{name}.img", root / path))
-            for name, path in paths.items()
-        }
+        volumes = {name: root / path for name, path in paths.items()}
+        for volume in volumes.values():
+            mount_volume(stack, volume, _SMALLEST_XFS_MIB)
         cluster = stack.enter_context(LocalCluster(root, request.param))
         controller = cluster.start_controller(session_timeout_ms=9000)
         shared = {"options": [JAVA[1]], "kafka_heap": HEAP}
