@@ -7,7 +7,6 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 from confluent_kafka import Producer
 
-from bench.broker_work import mount_volume
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.protocol import kafka_api
 from strongbox.protocol.any_server_query import fetch_cluster_metadata, query_any_server
@@ -16,9 +15,10 @@ from tests.support.clients.pipelining import PipeliningClient
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.local.access import HEAP
-from tests.support.local.disk_failures import hanging_flushes, read_records
+from tests.support.local.disk_failures import failing, hanging_flushes, read_records
 from tests.support.local.local_cluster import LocalCluster
 from tests.support.local.records import read_values, write_records
+from tests.support.local.volumes import mount_volume
 
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 
@@ -30,17 +30,16 @@ class _Brokers:
         cluster.start_controller(session_timeout_ms=9000)
         self._cluster, self.all = cluster, []
         for number in (1, 2, 3):
-            (folder / f"broker{number}").mkdir()
             mount_volume(cluster, folder / f"broker{number}/kafka", 512)
             self.all.append(cluster.start_broker(number, {}, options=[JAVA[1]], kafka_heap=HEAP))
         self.first = self.all[0]
         self.config = cluster.client_config(self.all[1], "CLIENT", "ssl")
 
-    def create_topic(self, name, replicas=3):
+    def create_topic(self, name, replicas=3, records=10):
         """Create a topic that the first broker leads, and return the records that it has."""
         config = {"min.insync.replicas": str(min(replicas, 2))}
         self._cluster.create_topics(self.first, [name], 1, self.all[1:replicas], config)
-        return write_records(self.config, name, count=10)
+        return write_records(self.config, name, count=records)
 
     def describe(self, topic):
         connection = self._cluster.connect_as_broker(self.all[1])
@@ -140,12 +139,38 @@ def test_cluster_returns_after_all_disks_have_hung(brokers, hang):
     assert read_values(brokers.config, topic) == stored
 
 
+def test_replicas_take_over_while_every_round_fails(brokers):
+    """A log's first flush opens its folder."""
+    brokers.create_topic("unopened", records=0)
+    folder = brokers.first.folder / "kafka/data/unopened-0"
+    until((folder / "leader-epoch-checkpoint").exists, "the leader's epoch")
+    with failing(brokers.first.process, "openat", folder, error="EMFILE"):
+        stored = write_records(brokers.config | LIBRDKAFKA_WRITE_SETTINGS, "unopened", count=10)
+        assert brokers.describe("unopened").leader != 1
+    brokers.wait_until_all_have_returned("unopened")
+    assert read_values(brokers.config, "unopened") == stored
+
+
+def test_broker_restarts_if_its_hung_disk_then_fails(tmp_path):
+    with LocalCluster(tmp_path, KAFKA_4) as cluster:
+        cluster.start_controller()
+        broker = cluster.start_broker(
+            1, {}, options=[JAVA[1]], data_volumes=["sound", "bad"], kafka_heap=HEAP
+        )
+        until(broker.is_started, "the broker")
+        with failing(broker.process, "fsync", broker.folder / "bad/kafka", after_s=40):
+            assert broker.process.wait(WAIT_S) == 1  # which systemd answers with a restart
+    log = (broker.folder / "kafka/logs/server.log").read_text()
+    assert "has failed while the broker was away" in log
+
+
 def test_broker_with_a_slow_disk_keeps_its_partitions(brokers):
+    """A probe waits for two rounds, whose stalls would together exceed the limit."""
     stored = brokers.create_topic("slow")
     log = brokers.first.folder / "kafka/logs/server.log"
     before = log.read_text().count("Giving way")
-    with brokers.writing("slow", stored) as send, hanging_flushes(brokers.first.process.pid, 4):
-        for _ in range(6):
+    with brokers.writing("slow", stored) as send, hanging_flushes(brokers.first.process.pid, 15):
+        for _ in range(2):
             assert send().flush(WAIT_S) == 0
     assert brokers.describe("slow").leader == 1
     assert log.read_text().count("Giving way") == before

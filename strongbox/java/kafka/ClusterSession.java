@@ -3,6 +3,7 @@ package strongbox;
 import java.lang.reflect.Method;
 import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.common.network.ListenerName;
+import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.queue.EventQueue;
 
 /**
@@ -49,12 +50,16 @@ final class ClusterSession {
     }
 
     /**
-     * Returns whether its metadata lists no broker, as for a moment after all have given way.
-     * librdkafka would forget every broker, and may not find one again (its issue 5301).
+     * Returns whether a request would now get metadata without brokers, as for a moment after all have
+     * given way. librdkafka would forget every broker, and may not find one again (its issue 5301).
      */
-    boolean knowsNoBroker(ListenerName listener) {
+    boolean wouldListNoBroker(Object request) {
+        if (!wasSuspended || CurrentRequest.readBody(request).apiKey() != ApiKeys.METADATA) {
+            return false;
+        }
+        ListenerName listener = CurrentRequest.readContext(request).listenerName;
         try {
-            return wasSuspended && KafkaLogs.toCollection(listBrokers.invoke(metadata, listener)).isEmpty();
+            return KafkaLogs.toCollection(listBrokers.invoke(metadata, listener)).isEmpty();
         } catch (ReflectiveOperationException unknown) {
             throw new IllegalStateException(unknown);
         }

@@ -1,5 +1,6 @@
 package strongbox;
 
+import java.io.IOException;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
@@ -37,11 +38,11 @@ final class DiskWatchdog {
         HungDisks.report(Set.of()); // loads that class while the disks respond
     }
 
-    /** Tests the disks once. If they are late, gives way until a test is in time. */
-    void watch() throws InterruptedException, ExecutionException {
+    /** Tests the disks once. If they fail that test, gives way until they pass one. */
+    void watch() throws Exception {
+        int directories = commit.countLiveDirectories();
         TimeUnit.SECONDS.sleep(INTERVAL_S);
-        CompletableFuture<Void> probe = commit.requestProbe();
-        if (endsInTime(probe)) {
+        if (canFlush()) {
             return;
         }
         CompletableFuture<Void> resumption = commit.giveWay();
@@ -49,28 +50,38 @@ final class DiskWatchdog {
         do {
             Set<String> hung = commit.listBusyDirectories();
             HungDisks.report(hung);
-            logThread.execute(() -> LOG.error("Giving way to the other replicas, as a flush hangs in {}", hung));
-            probe.join();
-            probe = commit.requestProbe();
-        } while (!endsInTime(probe));
+            logThread.execute(() -> LOG.error("Giving way to the other replicas. Flushes that hang: {}", hung));
+            commit.requestProbe().join();
+        } while (!canFlush());
+        // Kafka could not tell the controller. It would exit with status 0, or miss all later failures.
+        if (commit.countLiveDirectories() != directories) {
+            throw new IOException("a log directory has failed while the broker was away");
+        }
         HungDisks.report(Set.of());
         resumption.complete(null);
         logThread.execute(() -> LOG.warn("Returning to the cluster, as the disks respond again"));
     }
 
     /**
-     * A round of many logs can take long on a busy disk, so the lower limit counts only the seconds
-     * in which no flush ends. A pause of the whole process counts as one second.
+     * Returns whether a probe succeeds in time. One that fails is repeated.
+     *
+     * <p>A round of many logs can take long on a busy disk, so the lower limit counts only consecutive
+     * seconds in which no flush ends, or the probe fails. A pause of the process counts as one second.
      */
-    private boolean endsInTime(CompletableFuture<Void> round) throws InterruptedException, ExecutionException {
+    private boolean canFlush() throws InterruptedException, ExecutionException {
+        CompletableFuture<Boolean> probe = commit.requestProbe();
         int stalledS = 0;
         for (int totalS = 0; totalS < TOTAL_LIMIT_S && stalledS < STALL_LIMIT_S; totalS++) {
             long flushes = commit.countFlushes();
             try {
-                round.get(1, TimeUnit.SECONDS);
-                return true;
+                if (probe.get(1, TimeUnit.SECONDS)) {
+                    return true;
+                }
+                TimeUnit.SECONDS.sleep(1);
+                probe = commit.requestProbe();
+                stalledS++;
             } catch (TimeoutException late) {
-                stalledS += commit.countFlushes() == flushes ? 1 : 0;
+                stalledS = commit.countFlushes() == flushes ? stalledS + 1 : 0;
             }
         }
         return false;

@@ -31,7 +31,8 @@ import org.slf4j.LoggerFactory;
 final class GroupCommit {
     private static final class Round {
         final CompletableFuture<Boolean> isOnDisk = new CompletableFuture<>();
-        final CompletableFuture<Void> end = new CompletableFuture<>();
+        // The same result, but giving way does not anticipate it.
+        final CompletableFuture<Boolean> end = new CompletableFuture<>();
         boolean isRequested;
         boolean isProbe;
     }
@@ -42,8 +43,6 @@ final class GroupCommit {
     private static final long IDLE_INTERVAL_MS = 200;
     private static final long SECOND_NS = TimeUnit.SECONDS.toNanos(1);
     private static volatile GroupCommit running;
-
-    final ClusterSession session = new ClusterSession();
 
     private final BackgroundTask task = BackgroundTask.named("commit");
     private final KafkaLogs logs = new KafkaLogs(task);
@@ -57,7 +56,7 @@ final class GroupCommit {
     private Round next = new Round();
     // Is incomplete while the broker has given way.
     private volatile CompletableFuture<Void> resumption = CompletableFuture.completedFuture(null);
-    private int liveDirectories = logs.listLiveDirectories().size();
+    private int liveDirectories = countLiveDirectories();
     private long refusalEndNs = System.nanoTime();
 
     private GroupCommit() throws ReflectiveOperationException {}
@@ -67,9 +66,10 @@ final class GroupCommit {
         DiskWatchdog watchdog;
         try {
             FutureLogs.install();
+            ClusterSession session = new ClusterSession();
             running = new GroupCommit();
-            watchdog = new DiskWatchdog(running, running.session);
-            ResponseGate.install(running, configs.get("replica.selector.class") != null);
+            watchdog = new DiskWatchdog(running, session);
+            ResponseGate.install(running, session, configs.get("replica.selector.class") != null);
         } catch (ReflectiveOperationException | RuntimeException unknown) {
             throw new IllegalStateException(
                     "strongbox cannot flush this Kafka's records before they are acknowledged: install"
@@ -93,8 +93,8 @@ final class GroupCommit {
         return next.isOnDisk;
     }
 
-    /** Returns the end of a round that also writes to each log directory, changed or not. */
-    synchronized CompletableFuture<Void> requestProbe() {
+    /** Returns whether a round succeeds that also writes to each log directory, changed or not. */
+    synchronized CompletableFuture<Boolean> requestProbe() {
         next.isRequested = true;
         next.isProbe = true;
         notify();
@@ -104,6 +104,10 @@ final class GroupCommit {
     /** Returns the log directories that the round is waiting for. */
     Set<String> listBusyDirectories() {
         return Set.copyOf(busyDirectories.values());
+    }
+
+    int countLiveDirectories() throws ReflectiveOperationException {
+        return logs.listLiveDirectories().size();
     }
 
     long countFlushes() {
@@ -185,7 +189,7 @@ final class GroupCommit {
         boolean isFlushed = runTogether(listFlushes(round));
         boolean isOnDisk = !hasDirectoryJustFailed() && isFlushed;
         round.isOnDisk.complete(isOnDisk);
-        round.end.complete(null);
+        round.end.complete(isOnDisk);
         if (isOnDisk) {
             task.recordSuccess();
         }
@@ -237,7 +241,7 @@ final class GroupCommit {
 
     /** Kafka forgets a failed directory's logs, while responses about them may still be under way. */
     private boolean hasDirectoryJustFailed() throws ReflectiveOperationException {
-        int live = logs.listLiveDirectories().size();
+        int live = countLiveDirectories();
         if (live != liveDirectories) {
             liveDirectories = live;
             refusalEndNs = System.nanoTime() + SECOND_NS;

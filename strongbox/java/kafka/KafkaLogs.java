@@ -147,19 +147,20 @@ final class KafkaLogs {
 
     /**
      * Changes a log directory's time and flushes it, which needs no space. That hangs on a file system
-     * that blocks appends, where no log would change. Returns false if the flush has failed.
+     * that blocks appends, where no log would change. Returns false if the directory has failed.
      */
     boolean touch(File directory) throws ReflectiveOperationException {
         try {
-            directory.setLastModified(System.currentTimeMillis());
-            flushEntries(directory);
+            if (!isOffline(directory.getPath())) {
+                directory.setLastModified(System.currentTimeMillis());
+                flushEntries(directory);
+            }
         } catch (CannotOpenException untested) {
             // This says nothing about the disk.
         } catch (IOException failed) {
             takeOffline(directory.getPath(), directory, failed);
-            return false;
         }
-        return true;
+        return !isOffline(directory.getPath());
     }
 
     private void takeOffline(String directory, Object flushed, IOException failed)

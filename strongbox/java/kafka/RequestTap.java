@@ -14,19 +14,22 @@ final class RequestTap extends ArrayBlockingQueue<Object> {
     /** By the ID of their network thread. */
     final Map<Object, ProducePipeline> pipelines = new ConcurrentHashMap<>();
 
+    final ClusterSession session;
+
     private final Object channel;
     private final ThreadLocal<Object> handled = new ThreadLocal<>();
 
-    private RequestTap(Object channel, int capacity) {
+    private RequestTap(Object channel, ClusterSession session, int capacity) {
         super(capacity);
         this.channel = channel;
+        this.session = session;
     }
 
     /** The listeners must not be open yet. */
-    static RequestTap install(Object channel) throws ReflectiveOperationException {
+    static RequestTap install(Object channel, ClusterSession session) throws ReflectiveOperationException {
         Field queue = CurrentRequest.openField(channel.getClass(), "requestQueue");
         int capacity = ((ArrayBlockingQueue<?>) queue.get(channel)).remainingCapacity();
-        RequestTap tap = new RequestTap(channel, capacity);
+        RequestTap tap = new RequestTap(channel, session, capacity);
         queue.set(channel, tap);
         return tap;
     }
@@ -68,6 +71,11 @@ final class RequestTap extends ArrayBlockingQueue<Object> {
         }
         Object request = super.poll(timeout, unit);
         handled.set(request);
+        // The gate checks again after the handler, as the metadata may change at any moment.
+        if (isFromNetwork(request) && session.wouldListNoBroker(request)) {
+            closeConnection(request);
+            return null;
+        }
         return request;
     }
 

@@ -43,9 +43,10 @@ final class ResponseGate extends LinkedBlockingDeque<Object> {
     }
 
     /** Gives each network thread a gate, also one that a dynamic setting adds later. */
-    static void install(GroupCommit commit, boolean doFollowersServeReads) throws ReflectiveOperationException {
+    static void install(GroupCommit commit, ClusterSession session, boolean doFollowersServeReads)
+            throws ReflectiveOperationException {
         Object channel = KafkaLogs.findByGauge("RequestChannel", "RequestQueueSize");
-        RequestTap tap = RequestTap.install(channel);
+        RequestTap tap = RequestTap.install(channel, session);
         Reauthentication.prepare();
         Field queue = CurrentRequest.openField(Class.forName("kafka.network.Processor"), "responseQueue");
         Map<Object, Object> gated =
@@ -101,8 +102,7 @@ final class ResponseGate extends LinkedBlockingDeque<Object> {
         if (isOnlyReplicated) {
             commit.requestRound(); // leader and follower flush at the same time
         }
-        if (body.apiKey() == ApiKeys.METADATA
-                && commit.session.knowsNoBroker(CurrentRequest.readContext(request).listenerName)) {
+        if (tap.session.wouldListNoBroker(request)) {
             return CompletableFuture.completedFuture(false);
         }
         if (isOnlyReplicated || WITHOUT_RECORDS.contains(body.apiKey())) {

@@ -8,17 +8,27 @@ from strongbox.services.host import disk_failures
 
 
 @contextmanager
-def failing(process, calls, *paths, error="EIO"):
-    """Fail these system calls of a process during the block: on these files, or on all."""
+def _injecting(pid, calls, fault, paths=()):
     selection = [word for path in paths for word in ("-P", path)]
     command = ["strace", "-f", "-o", "/dev/null", "-e", f"trace={calls}", *selection]
-    command += ["-e", f"inject={calls}:error={error}", "-p", str(process.pid)]
+    command += ["-e", f"inject={calls}:{fault}", "-p", str(pid)]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
         try:
             assert "attached" in tracer.stderr.readline()
             yield
         finally:
             tracer.kill()  # after SIGTERM, it would wait for a process that is exiting
+
+
+def failing(process, calls, *paths, error="EIO", after_s=0):
+    """Fail these system calls of a process during the block: on these files, or on all."""
+    delay = f":delay_enter={after_s}s" if after_s else ""
+    return _injecting(process.pid, calls, f"error={error}{delay}", paths)
+
+
+def hanging_flushes(pid, seconds=3600):
+    """Delay each flush of a process, at most until the block ends. Its other writes go on."""
+    return _injecting(pid, "fsync,fdatasync", f"delay_enter={seconds}s")
 
 
 def read_records(folder):
@@ -28,17 +38,3 @@ def read_records(folder):
         patch.object(disk_failures, "locate_hung_disks", lambda _: f"{folder}/hung.prom"),
     ):
         return disk_failures.read_disk_failures(("kafka",))
-
-
-@contextmanager
-def hanging_flushes(pid, seconds=3600):
-    """Delay each flush of a process, at most until the block ends. Its other writes go on."""
-    calls = "fsync,fdatasync"
-    command = ["strace", "-f", "-o", "/dev/null", "-e", f"trace={calls}"]
-    command += ["-e", f"inject={calls}:delay_enter={seconds}s", "-p", str(pid)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
-        try:
-            assert "attached" in tracer.stderr.readline()
-            yield
-        finally:
-            tracer.kill()
