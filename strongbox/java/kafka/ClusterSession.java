@@ -11,6 +11,7 @@ import org.apache.kafka.queue.EventQueue;
  * Without them, the controller moves its leaderships and removes it from the ISRs.
  */
 final class ClusterSession {
+    private final Object broker = KafkaLogs.findByGauge("KafkaBroker", "BrokerState");
     private final Object metadata;
     private final Method listBrokers;
     private volatile boolean wasSuspended;
@@ -22,7 +23,6 @@ final class ClusterSession {
     private Method renewSession;
 
     ClusterSession() throws ReflectiveOperationException {
-        Object broker = KafkaLogs.findByGauge("KafkaBroker", "BrokerState");
         metadata = KafkaLogs.get(broker, "metadataCache");
         listBrokers = metadata.getClass().getMethod("getAliveBrokerNodes", ListenerName.class);
         Object lifecycle = KafkaLogs.get(broker, "lifecycleManager");
@@ -34,6 +34,12 @@ final class ClusterSession {
             getSession = zookeeperClient.getClass().getMethod("currentZooKeeper");
             renewSession = zookeeperClient.getClass().getMethod("forceReinitialize");
         }
+    }
+
+    /** Returns whether the broker has yet to join the cluster. */
+    boolean isStarting() throws ReflectiveOperationException {
+        String state = KafkaLogs.get(broker, "brokerState").toString();
+        return state.equals("STARTING") || state.equals("RECOVERY");
     }
 
     /** Ends the sessions until the resumption, and returns when new ones are begun. */

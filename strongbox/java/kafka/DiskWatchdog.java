@@ -40,22 +40,25 @@ final class DiskWatchdog {
 
     /** Tests the disks once. If they fail that test, gives way until they pass one. */
     void watch() throws Exception {
-        int directories = commit.countLiveDirectories();
+        int directories = commit.countSoundDirectories();
         TimeUnit.SECONDS.sleep(INTERVAL_S);
-        if (canFlush()) {
+        // During a start, Kafka handles no failed directory until all logs are loaded.
+        if (session.isStarting() || canFlush()) {
             return;
         }
         CompletableFuture<Void> resumption = commit.giveWay();
         sessionThread.execute(() -> GroupCommit.runOrHalt(() -> session.suspendUntil(resumption)));
-        do {
+        boolean hasRecovered = false;
+        while (!hasRecovered) {
             Set<String> hung = commit.listBusyDirectories();
             HungDisks.report(hung);
             logThread.execute(() -> LOG.error("Giving way to the other replicas. Flushes that hang: {}", hung));
             commit.requestProbe().join();
-        } while (!canFlush());
-        // Kafka could not tell the controller. It would exit with status 0, or miss all later failures.
-        if (commit.countLiveDirectories() != directories) {
-            throw new IOException("a log directory has failed while the broker was away");
+            hasRecovered = canFlush();
+            // Kafka cannot tell the controller. It would exit with status 0, or miss all later failures.
+            if (commit.countSoundDirectories() != directories) {
+                throw new IOException("a log directory has failed while the broker was away");
+            }
         }
         HungDisks.report(Set.of());
         resumption.complete(null);

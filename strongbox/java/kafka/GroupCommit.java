@@ -56,7 +56,7 @@ final class GroupCommit {
     private Round next = new Round();
     // Is incomplete while the broker has given way.
     private volatile CompletableFuture<Void> resumption = CompletableFuture.completedFuture(null);
-    private int liveDirectories = countLiveDirectories();
+    private int liveDirectories = logs.listLiveDirectories().size();
     private long refusalEndNs = System.nanoTime();
 
     private GroupCommit() throws ReflectiveOperationException {}
@@ -106,8 +106,8 @@ final class GroupCommit {
         return Set.copyOf(busyDirectories.values());
     }
 
-    int countLiveDirectories() throws ReflectiveOperationException {
-        return logs.listLiveDirectories().size();
+    int countSoundDirectories() throws ReflectiveOperationException {
+        return logs.listSoundDirectories().size();
     }
 
     long countFlushes() {
@@ -210,7 +210,7 @@ final class GroupCommit {
             flushes.add(track(change.directory(), () -> logs.skipIfFlushed(change) || logs.flush(change)));
         }
         if (round.isProbe) {
-            for (File directory : logs.listLiveDirectories()) {
+            for (File directory : logs.listSoundDirectories()) {
                 flushes.add(track(directory.getPath(), () -> logs.touch(directory)));
             }
         }
@@ -241,7 +241,7 @@ final class GroupCommit {
 
     /** Kafka forgets a failed directory's logs, while responses about them may still be under way. */
     private boolean hasDirectoryJustFailed() throws ReflectiveOperationException {
-        int live = countLiveDirectories();
+        int live = logs.listLiveDirectories().size();
         if (live != liveDirectories) {
             liveDirectories = live;
             refusalEndNs = System.nanoTime() + SECOND_NS;

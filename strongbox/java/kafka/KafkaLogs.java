@@ -106,8 +106,21 @@ final class KafkaLogs {
         progresses = logs.stream().map(log -> former.computeIfAbsent(log, first -> new Progress())).toList();
     }
 
-    List<File> listLiveDirectories() throws ReflectiveOperationException {
-        return toCollection(get(manager, "liveLogDirs")).stream().map(File.class::cast).toList();
+    /** A failed directory stays live until Kafka's handler of such failures has run. */
+    Collection<?> listLiveDirectories() throws ReflectiveOperationException {
+        return toCollection(get(manager, "liveLogDirs"));
+    }
+
+    /** Returns the log directories that have not failed. */
+    List<File> listSoundDirectories() throws ReflectiveOperationException {
+        List<File> sound = new ArrayList<>();
+        for (Object live : listLiveDirectories()) {
+            File directory = (File) live;
+            if (!isOffline(directory.getPath())) {
+                sound.add(directory);
+            }
+        }
+        return sound;
     }
 
     /** Takes note of a log that Kafka has flushed itself, and returns whether it is one. */
@@ -147,20 +160,19 @@ final class KafkaLogs {
 
     /**
      * Changes a log directory's time and flushes it, which needs no space. That hangs on a file system
-     * that blocks appends, where no log would change. Returns false if the directory has failed.
+     * that blocks appends, where no log would change. Returns false if the flush has failed.
      */
     boolean touch(File directory) throws ReflectiveOperationException {
         try {
-            if (!isOffline(directory.getPath())) {
-                directory.setLastModified(System.currentTimeMillis());
-                flushEntries(directory);
-            }
+            directory.setLastModified(System.currentTimeMillis());
+            flushEntries(directory);
         } catch (CannotOpenException untested) {
             // This says nothing about the disk.
         } catch (IOException failed) {
             takeOffline(directory.getPath(), directory, failed);
+            return false;
         }
-        return !isOffline(directory.getPath());
+        return true;
     }
 
     private void takeOffline(String directory, Object flushed, IOException failed)
