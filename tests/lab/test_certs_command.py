@@ -42,7 +42,7 @@ def certs(cluster: Cluster, code: int) -> dict[str, Any]:
     return dict(json.loads(result.stdout))
 
 
-@on(KRAFT, ZOOKEEPER)
+@on(KRAFT, long=[ZOOKEEPER])
 def test_certificate_served_on_each_port_is_compared_with_the_one_on_disk(cluster: Cluster) -> None:
     before = cluster.pids()
     found = certs(cluster, 0)["certificates"]

@@ -101,7 +101,8 @@ def test_the_diff_shows_configuration_and_certificates_but_no_secret(cluster: Cl
     assert "SANs DNS:controller1.lab.test IP:10.77.0.21" in output
 
 
-@on(ZOOKEEPER, long=[KRAFT])
+@takes_long
+@on(ZOOKEEPER, KRAFT)
 def test_undeclared_dynamic_settings_are_reported_with_commands_that_remove_them(
     cluster: Cluster,
 ) -> None:

@@ -179,6 +179,7 @@ def test_a_changed_or_revoked_host_key_is_refused(cluster: Cluster) -> None:
         known.write_text(right)
 
 
+@takes_long
 def test_sudo_with_a_password_works_and_a_wrong_one_is_tried_once(
     cluster: Cluster, tmp_path: Path
 ) -> None:

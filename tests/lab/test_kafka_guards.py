@@ -124,6 +124,7 @@ def test_empty_broker_that_was_the_only_in_sync_replica_is_not_started(cluster: 
     cluster.kafka("topics", "--delete", "--topic", "alone")
 
 
+@takes_long
 def test_config_that_kafka_rejects_is_refused_before_any_change(cluster: Cluster) -> None:
     def state() -> str:
         return cluster.ssh(

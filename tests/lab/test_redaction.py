@@ -156,7 +156,7 @@ def test_passwords_that_kafka_is_known_to_log_are_redacted(cluster: Cluster) -> 
     assert f"ssl.key.password={MASK}" in log and f"Bearer {MASK}" in log
 
 
-@on(KRAFT, ZOOKEEPER)
+@on(KRAFT, long=[ZOOKEEPER])
 def test_request_loggers_write_no_debug_output_even_when_set_to_trace(cluster: Cluster) -> None:
     loggers = [
         "kafka.request.logger",

@@ -102,7 +102,7 @@ def renew_everything(cluster: Cluster) -> None:
     )
 
 
-@on(KRAFT, ZOOKEEPER)
+@on(KRAFT, long=[ZOOKEEPER])
 def test_run_that_writes_every_secret_leaks_none(cluster: Cluster, tmp_path: Path) -> None:
     """With pyinfra's verbose options. One host of each service is watched."""
     renew_everything(cluster)

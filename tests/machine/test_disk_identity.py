@@ -191,6 +191,7 @@ def test_run_asks_for_the_fingerprint_on_a_terminal(operator):
     assert operator.one.take_secret()
 
 
+@takes_long
 def test_weaker_setting_waives_the_proof_only_until_the_volume_is_open(operator):
     install(operator)
     operator.one.boot()
@@ -241,6 +242,7 @@ def test_restored_volume_does_not_bring_a_replaced_key_back(operator):
     install(operator)
 
 
+@takes_long
 def test_host_that_claims_to_be_new_needs_one_confirmation(operator):
     install(operator)
     operator.inventory.all["volumes_unlock_on_ssh_key"] = True
@@ -256,6 +258,7 @@ def test_host_that_claims_to_be_new_needs_one_confirmation(operator):
     operator.refuses(LOCKED, options=option)
 
 
+@takes_long
 def test_folder_without_the_pins_is_no_way_round_them(operator):
     ended(operator.deploy(), 0)  # as the renewal before an upgrade's `site`
     install(operator)
@@ -315,6 +318,7 @@ def _serve_tls(listener, identity):
                 context.wrap_socket(connection, server_side=True).close()
 
 
+@takes_long
 def test_locked_host_whose_service_another_host_reaches_is_refused(operator):
     address = "127.77.1.55"
     (operator.two.folder / "etc/hosts").write_text(f"{address} kafka1.fake.test\n")

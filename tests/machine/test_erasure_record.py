@@ -126,6 +126,7 @@ def test_nothing_is_erased_unless_the_record_can_be_stored_and_signed(controller
     assert opens(controller.volume.device, key) and not list_records(folder)
 
 
+@takes_long
 def test_record_of_an_operator_without_a_key_is_signed_with_the_printed_command(controller, folder):
     keyless = (*by_uuid(controller), "--data", "evidence_signing_key=")
     assert "must be signed afterwards" in controller.pyinfra(ERASE, *keyless, "--dry")
@@ -136,6 +137,7 @@ def test_record_of_an_operator_without_a_key_is_signed_with_the_printed_command(
     assert "(signed by alice)" in output and "invalid erasure record" not in output
 
 
+@takes_long
 def test_changed_or_unsigned_record_is_reported(controller, folder):
     serial = controller.header().serial
     for _ in range(2):
@@ -203,6 +205,7 @@ def forge_unfinished_record(controller, folder, killed_in):
     return begun.parent
 
 
+@takes_long
 def test_planted_unfinished_record_is_not_signed_in_place_of_the_real_one(controller, folder):
     key = controller.volume.key(Purpose.VOLUME)
     begun = forge_unfinished_record(controller, folder, "KeyExecutor.run_call")

@@ -306,6 +306,7 @@ def test_erasing_a_former_disk_keeps_its_successors_keys(
     assert not any(read_start(former.device, LUKS_DATA_OFFSET))
 
 
+@takes_long
 def test_disk_without_a_header_loses_the_keys_that_decrypt_it(volume):
     write_start(volume.device, os.urandom(MIB))
     assert "are deleted" in crypto_erase.crypto_erase_volume(volume.make_executor())

@@ -100,6 +100,7 @@ def test_pin_is_replaced_only_by_a_confirmation_that_names_it(operator):
 
 
 @pytest.mark.parametrize("code", [DELIVER, ROLE], ids=["cluster", "single role"])
+@takes_long
 def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     if code == ROLE:
         operator.use_single_roles()
@@ -146,6 +147,7 @@ def test_approved_run_stops_if_a_host_outside_its_limit_cannot_be_enrolled(opera
     ended(operator.deploy(*options, answer="\n"), 0, "kafka2 is now pinned")
 
 
+@takes_long
 def test_refusal_begins_with_the_console(operator):
     operator.enroll()
     operator.one.boot(new_tpm=True)
@@ -178,6 +180,7 @@ def test_tpm_fault_stops_an_enrollment(operator, fault):
     assert "firmware" not in output and not operator.read_identities()
 
 
+@takes_long
 def test_copied_tpm_is_not_enrolled(operator):
     operator.two.copy_tpm_of(operator.one)
     message = "kafka1, kafka2 have copies of one TPM"
@@ -206,6 +209,7 @@ def test_copied_tpm_and_tpm_fault_of_enrolled_hosts_are_findings_that_stop_no_ru
     assert output.count("kafka1, kafka2 have copies of one TPM") == 2
 
 
+@takes_long
 def test_enrolling_again_keeps_a_key_that_the_tpm_releases(operator):
     """As after a run that was killed before it wrote the pin, or in a colleague's clone."""
     operator.enroll()
@@ -215,6 +219,7 @@ def test_enrolling_again_keeps_a_key_that_the_tpm_releases(operator):
     assert operator.pin.read_text() == pin
 
 
+@takes_long
 def test_other_hosts_are_served_while_one_is_refused(operator):
     operator.enroll()
     operator.one.boot(new_tpm=True)
@@ -227,6 +232,7 @@ def test_other_hosts_are_served_while_one_is_refused(operator):
     operator.refuses("kafka1 is skipped, so it cannot be pinned", options=both)
 
 
+@takes_long
 def test_verification_and_queries_report_a_refused_host(operator):
     operator.enroll()
     operator.one.boot(new_tpm=True)
@@ -240,6 +246,7 @@ def test_verification_and_queries_report_a_refused_host(operator):
     ended(operator.run(*verify, "--data", f"{CONFIRM}=kafka1"), 1, "a verification pins no host")
 
 
+@takes_long
 def test_impostor_is_critical_in_the_status(operator):
     operator.enroll("kafka1")
     operator.one.boot(new_tpm=True)
@@ -282,6 +289,7 @@ def test_impostor_gets_nothing(operator, pose):
         'from io import StringIO; host.put_file(StringIO("secret"), "run/secret")',
     ],
 )
+@takes_long
 def test_commands_outside_the_tunnel_wait_for_the_proof(operator, operation):
     operator.enroll()
     only = ("--limit", "kafka1")
@@ -295,6 +303,7 @@ def test_commands_outside_the_tunnel_wait_for_the_proof(operator, operation):
 
 
 @pytest.mark.parametrize("damage", ["empty", "two certificates", "link"])
+@takes_long
 def test_damaged_pin_is_refused_and_can_be_replaced(operator, damage):
     operator.enroll()
     pin, other = operator.pin.read_text(), operator.pin.with_name("kafka2.fake.test.pem")
@@ -308,6 +317,7 @@ def test_damaged_pin_is_refused_and_can_be_replaced(operator, damage):
     assert (operator.pin.read_text(), other.read_text()) == (pin, second)
 
 
+@takes_long
 def test_machine_without_a_tpm_keeps_the_pin_and_is_told_the_way_out(operator):
     operator.enroll()
     pin, sealed = operator.pin.read_text(), operator.one.read("etc/strongbox/host-identity.tpm2")
@@ -331,6 +341,7 @@ def test_agent_is_never_forwarded_to_a_pinned_host(operator):
     assert not operator.one.is_agent_forwarded
 
 
+@takes_long
 def test_single_role_enforces_and_replaces_a_pin(operator):
     operator.use_single_roles()
     operator.enroll(code=ROLE)

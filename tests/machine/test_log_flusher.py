@@ -22,6 +22,7 @@ from tests.support.local.access import HEAP
 from tests.support.local.disk_failures import read_records
 from tests.support.local.local_cluster import LocalCluster
 
+pytestmark = takes_long
 _RATE = 10
 _BUSY = [f"busy-{number}" for number in range(20)]
 
@@ -94,7 +95,7 @@ class _TracedBroker:
 
 @pytest.fixture(
     scope="module",
-    params=[KAFKA_4, pytest.param(KAFKA_3, marks=takes_long)],
+    params=[KAFKA_4, KAFKA_3],
     ids=lambda release: release.version,
 )
 def broker(request, tmp_path_factory):

@@ -283,10 +283,9 @@ def without(properties, *names):
     "kind",
     [
         "class",
-        "console",
         *(
             pytest.param(kind, marks=takes_long)
-            for kind in ("object", "serde", "spring", "streams", "connect")
+            for kind in ("console", "object", "serde", "spring", "streams", "connect")
         ),
     ],
 )
@@ -323,6 +322,7 @@ def test_reader_with_default_settings_loses_no_record(applications, openbao, kin
     hears(start(), *missing)
 
 
+@takes_long
 def test_console_commits_a_refused_record_only_if_told_to_skip_it(applications):
     applications.configure({"strongbox.keys.shop-*": "age:first,vault:transit/shop"})
     console = applications.start("console", "shop-orders")

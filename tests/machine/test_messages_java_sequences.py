@@ -48,11 +48,12 @@ def broker(tmp_path_factory):
         yield made
 
 
+@takes_long
 @pytest.mark.parametrize(
     ("client", "protocols"),
     [
         pytest.param(KAFKA_4, ["eager", "cooperative", "consumer"], id=KAFKA_4.version),
-        pytest.param(KAFKA_3, ["eager", "cooperative"], id=KAFKA_3.version, marks=takes_long),
+        pytest.param(KAFKA_3, ["eager", "cooperative"], id=KAFKA_3.version),
     ],
 )
 def test_each_unfinished_record_is_delivered_again(broker, tmp_path, client, protocols):

@@ -16,6 +16,7 @@ from strongbox_messages import DecryptingConsumer, Decryptor, Encryptor, signing
 from strongbox_messages.custody import age
 
 from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
 from tests.support.key_services.vault import ROOT, running
 
 PROJECT = Path(__file__).parents[2]
@@ -121,6 +122,7 @@ def test_consumers_killed_during_an_outage_lose_no_record(broker, tmp_path):
         topic.assert_only_the_control_loses_records()
 
 
+@takes_long
 def test_consumers_with_a_wrong_age_identity_lose_no_record(broker, tmp_path, age_settings):
     topic = Topic(broker, tmp_path, "identity", "age:orders", age_settings)
     age.create_identity(wrong := tmp_path / "wrong.age")
@@ -132,6 +134,7 @@ def test_consumers_with_a_wrong_age_identity_lose_no_record(broker, tmp_path, ag
 
 
 @pytest.mark.parametrize("strategy", ["range", "cooperative-sticky"])
+@takes_long
 def test_records_that_an_outdated_member_refuses_go_to_the_next_owner(
     broker, tmp_path, age_settings, strategy
 ):

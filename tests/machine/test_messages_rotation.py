@@ -128,6 +128,7 @@ def send(site: Applications, broker: Broker, topic: str, count: int, *keys: str)
     assert producer.flush(HANGS_S) == 0
 
 
+@takes_long
 def test_vault_key_version_is_disabled_only_when_nothing_needs_it(
     site: Applications, broker: Broker, vault: Vault, disable: Disable
 ) -> None:

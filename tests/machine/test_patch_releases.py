@@ -74,6 +74,7 @@ def test_changed_class_in_any_jar_is_refused_if_a_replacement_would_hide_it(
 @pytest.mark.parametrize(
     "release", [KAFKA_4, pytest.param(KAFKA_3, marks=takes_long)], ids=lambda it: it.version
 )
+@takes_long
 def test_replacement_that_lacks_apaches_new_method_is_not_installed(tmp_path, release):
     classes = compile_compression(jars(release), tmp_path / "changed")
     libs = copy_jars(jars(release), tmp_path / "libs", classes)

@@ -47,6 +47,7 @@ def test_revoked_serial_is_refused_on_open_resumed_and_new_connections(server, v
     assert [it.close_and_list_served() for it in held] == [set(), ALL]
 
 
+@takes_long
 def test_expired_certificate_keeps_its_connection_but_resumes_no_session(server):
     short = server.issue("short", datetime.timedelta(seconds=15))
     held = [server.hold(short.file, version) for version in _VERSIONS]
@@ -76,6 +77,7 @@ def test_removed_broker_is_refused_but_not_a_later_host_of_its_name(server, life
     assert [it.close_and_list_served() for it in held] == [set(), set(), ALL]
 
 
+@takes_long
 def test_outgoing_connections_refuse_a_revoked_server_of_the_cluster(server, ours, tmp_path):
     def revoke(subject, serial):
         extend_host_revocations([str(RevocationEntry(subject, serial))], [], [], str(listed))
@@ -204,6 +206,7 @@ def test_certificates_in_use_are_bounded_per_subject_and_open_ones_stay(server):
     until(lambda: not any(server.count_connections(first.subject).values()), "no connections")
 
 
+@takes_long
 def test_metric_names_the_subjects_with_expiring_or_superseded_certificates(server):
     ages = [("fine", 80), ("renewed", 9), ("renewed", 0), ("both", 9), ("both", 2), ("ending", 95)]
     for name, age in ages:

@@ -121,6 +121,7 @@ def assert_complete(volume: LocalVolume, others: int = 0) -> None:
     assert run(volume) == []
 
 
+@takes_long
 def test_recovery_keyslot_uses_argon2id_with_64_mib(complete: LocalVolume) -> None:
     def list_costs() -> list[tuple[int, int]]:
         kdfs = [slot["kdf"] for slot in metadata(complete.device)["keyslots"].values()]
@@ -608,6 +609,7 @@ def test_lost_connection_does_not_cause_an_intact_header_to_be_restored(complete
         header_restore.recover_luks_header(complete.make_executor(runner))
 
 
+@takes_long
 def test_reencryption_timeout_is_long_enough_for_a_64_tib_disk(complete):
     def runner(call):
         if call.function is luks_keyslots.resume_reencryption:

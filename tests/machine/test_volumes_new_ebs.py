@@ -97,6 +97,7 @@ def test_killed_luks_formatting_of_a_zeroed_ebs_volume_is_restarted(delivered):
 
 
 @pytest.mark.parametrize("at", [0, 30 * MIB, (SIZE - 1) * MIB])
+@takes_long
 def test_zeroed_ebs_volume_is_not_formatted_if_data_was_written_to_it_since(delivered, at):
     made = delivered()
     zero(made)

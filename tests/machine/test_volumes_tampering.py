@@ -457,6 +457,7 @@ def test_header_json_that_hides_a_null_cipher_behind_a_nul_byte_counts_as_damage
     assert host.findings() == []
 
 
+@takes_long
 def test_forged_keyslots_size_in_a_luks_token_does_not_truncate_the_header_backup(host):
     put_token(host, {"type": "other", "keyslots": [], "keyslots_size": "1"})
     host.site()
@@ -827,6 +828,7 @@ def test_snapshot_from_the_middle_of_a_reencryption_keeps_its_header(host):
     assert read_start(host.device, LUKS_DATA_OFFSET) == snapshot
 
 
+@takes_long
 def test_reencryption_records_the_check_value_of_the_new_volume_key(host):
     plaintext = write_first_block(host, host.key(Purpose.VOLUME))
     list(Reencryption(host.make_executor(), offline=True).run_to_completion())
@@ -877,6 +879,7 @@ def test_clone_of_an_erased_disk_does_not_count_as_erased_while_it_has_keyslots(
     assert not read_start(host.device, LUKS_DATA_OFFSET).strip(b"\0")
 
 
+@takes_long
 def test_a_keyslot_of_another_program_is_reported_unless_it_is_declared(host):
     add_keyslot(host, 7, STRANGERS)
     put_token(host, {"type": "clevis", "keyslots": ["7"]})
@@ -888,6 +891,7 @@ def test_a_keyslot_of_another_program_is_reported_unless_it_is_declared(host):
     assert host.findings() == []
 
 
+@takes_long
 def test_token_of_another_program_does_not_keep_an_old_key_from_being_removed(host):
     old = host.key(Purpose.VOLUME)
     put_token(
@@ -906,6 +910,7 @@ def test_token_of_another_program_does_not_keep_an_old_key_from_being_removed(ho
 @pytest.mark.parametrize(
     "purpose", [Purpose.VOLUME, pytest.param(Purpose.RECOVERY, marks=takes_long)]
 )
+@takes_long
 def test_a_rotation_fails_while_the_old_key_opens_any_keyslot(host, purpose):
     old = host.key(purpose)
     add_keyslot(host, 7, old)
@@ -946,6 +951,7 @@ def test_unpinned_header_is_pinned_once_without_needing_a_key(host, template, ho
         *(pytest.param(item, marks=takes_long) for item in (retired_token, retired_record)),
     ],
 )
+@takes_long
 def test_first_pinning_of_a_tampered_header_adds_no_foreign_key(host, template, attack):
     host.as_released()
     keys = [host.key(purpose) for purpose in Purpose]
@@ -962,6 +968,7 @@ def test_first_pinning_of_a_tampered_header_adds_no_foreign_key(host, template, 
 
 @pytest.mark.parametrize("how", [Host.as_released, pytest.param(Host.moved, marks=takes_long)])
 @pytest.mark.parametrize("attack", [old_header, null_data_cipher, strangers_header, shifted_data])
+@takes_long
 def test_unpinned_header_that_differs_from_its_backup_is_refused(host, template, attack, how):
     how(host)
     attack(host, template)

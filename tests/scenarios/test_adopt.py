@@ -19,6 +19,7 @@ from lab.state import GATEWAY
 from tests.support.cluster.foreign_clusters import KINDS, Foreign
 from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
 from tests.support.scenarios import mirror
 from tests.support.scenarios.adopt import (
     append,
@@ -205,6 +206,7 @@ def test_cluster_has_no_drift_and_is_verified(cluster):
     cluster.assert_verified()
 
 
+@takes_long
 def test_mirror_to_and_from_a_standby_cluster(cluster):
     mirror.create_standby(cluster)
     printed = mirror.run_mirror_command(cluster).splitlines()[-1]

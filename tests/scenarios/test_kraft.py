@@ -174,6 +174,7 @@ def test_writer_cannot_store_plaintext_in_the_encrypted_topic(cluster, tmp_path)
     assert {*found.values()} == {""}
 
 
+@takes_long
 def test_reader_that_leaves_the_files_is_cut_off(cluster):
     def can_read():
         settings = cluster.lab.clients / READER / "librdkafka.properties"
@@ -305,6 +306,7 @@ def test_status_is_unknown_without_the_hosts_ssh_keys(cluster):
     assert "KRaft: unknown" in result.stdout and "add it to known_hosts" in result.stdout
 
 
+@takes_long
 def test_host_that_was_off_during_a_revocation_refuses_the_client(cluster, tmp_path):
     """It rejoins without a deploy, with its listeners, certificates and earlier revocations."""
     support.assert_connector_continues(cluster)
@@ -322,6 +324,7 @@ def test_host_that_was_off_during_a_revocation_refuses_the_client(cluster, tmp_p
     cluster.assert_in_step()
 
 
+@takes_long
 def test_chain_to_the_company_root(cluster):
     cluster.state["processes"] = support.processes(cluster)
     company.import_chains(cluster)
@@ -332,6 +335,7 @@ def test_chain_to_the_company_root(cluster):
     company.assert_siblings_are_refused(cluster)
 
 
+@takes_long
 def test_renew_the_chain_and_rotate_the_cas(cluster):
     """The rotation's first run also installs the renewed chain."""
     company.import_chains(cluster)

@@ -141,6 +141,7 @@ def test_revoke_the_old_certificate_of_a_scram_user(cluster):
     assert observe_clients(cluster) == cluster.state["clients"]
 
 
+@takes_long
 def test_the_companys_crl_blocks_its_client(cluster):
     kept, leaked = (
         (_BROKER, revocation.COMPANY_PORT, cluster.lab.folder / f"{name}.pem")
@@ -274,6 +275,7 @@ def test_upgrade_kafka(cluster):
     until(lambda: read_metadata_version(cluster) == "4.4", "the new metadata.version")
 
 
+@takes_long
 def test_archive_below_the_finalised_metadata_version_is_refused(cluster):
     before = cluster.pids()
     cluster.declare(kafka_archive=str(cluster.lab.archives / KAFKA_3.archive))

@@ -146,6 +146,7 @@ def test_validation_refuses_a_wrong_setting(pipeline):
     ended(pipeline.run("validate"), 1, "kafka_heep")
 
 
+@takes_long
 def test_validation_refuses_a_deleted_trust_anchor(pipeline):
     ended(pipeline.run("validate"), 0, "the declaration is valid")
     git(pipeline.folder, "rm", "-rq", "ca-trust")

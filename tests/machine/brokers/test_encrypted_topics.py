@@ -37,6 +37,7 @@ from tests.support.clients.produce_requests import (
     send_batches,
 )
 from tests.support.execution.speed import HANGS_S, JAVA, until
+from tests.support.execution.thorough import takes_long
 from tests.support.local.brokers.cluster import MEASURED
 from tests.support.local.brokers.probes import access, count_api_events, read_audit_lines
 from tests.support.roles.access.settings import cluster
@@ -242,6 +243,7 @@ def test_topic_that_is_named_like_a_joins_stores_no_value_with_a_schema_id(broke
         admin.delete_topics([topic])[topic].result()
 
 
+@takes_long
 def test_formats_of_kafka_streams_pass_only_in_a_topic_that_a_pattern_declares(broker):
     lines = (Path(__file__).parents[2] / "data/streams/values.txt").read_text().splitlines()
     values = [(topic, base64.b64decode(value)) for _, topic, value in map(str.split, lines)]
@@ -262,6 +264,7 @@ def test_formats_of_kafka_streams_pass_only_in_a_topic_that_a_pattern_declares(b
         declare(broker, DECLARED)
 
 
+@takes_long
 def test_later_declaration_takes_effect_at_once_and_keeps_the_old_records(broker, admin_config):
     batch = [("receipts", 0, make_batch(b"old"))]
     try:

@@ -168,6 +168,7 @@ def test_brokers_pass_once_they_refuse_plaintext_and_the_test_stores_nothing(top
     assert outcome is CheckOutcome.UNKNOWN and text.startswith("127.0.0.1:1 could not be tested")
 
 
+@takes_long
 def test_former_rule_that_exempts_one_topic_of_a_pattern_is_a_finding(topic):
     topic.declare(clear_until="9999-12-31")
     former = desired_access_state(topic.cluster).acls
@@ -197,6 +198,7 @@ def test_plaintext_from_before_the_declaration_is_found_in_each_codec_until_it_i
     )
 
 
+@takes_long
 def test_value_in_a_format_of_kafka_streams_is_found_once_its_topic_is_declared_by_name(topic):
     topic.send(b"\0\0\0\0\7ann@shop.com")
     topic.declare(f"{topic.name}*")
@@ -208,12 +210,14 @@ def test_value_in_a_format_of_kafka_streams_is_found_once_its_topic_is_declared_
 
 
 @pytest.mark.parametrize("topic", CODECS[1:], indirect=True)
+@takes_long
 def test_batches_that_java_has_compressed_are_read(topic):
     topic.send(*topic.encrypt(600), PLAINTEXT)
     assert topic.verify()[1][0] is CheckOutcome.FINDING
     assert {word.split(":")[1] for word in topic.baseline[0].split()[3:]} == {"600"}
 
 
+@takes_long
 def test_plaintext_from_a_clear_until_period_between_two_verifications_is_found(topic):
     topic.apply()
     topic.send(*topic.encrypt(2))
@@ -227,6 +231,7 @@ def test_plaintext_from_a_clear_until_period_between_two_verifications_is_found(
     assert outcome is CheckOutcome.FINDING and "in partition 0 from offset 2," in text
 
 
+@takes_long
 def test_unread_history_is_unknown_and_a_recreated_topic_is_read_again(topic, monkeypatch):
     topic.send(*topic.encrypt(2))
     topic.apply()

@@ -20,6 +20,7 @@ from strongbox.workflows.verify import open_cves
 from strongbox.workflows.verify.host import collect_state
 from strongbox.workflows.verify.host.host_state import BrokerQuery
 from tests.support.execution.speed import HANGS_S, until
+from tests.support.execution.thorough import takes_long
 from tests.support.local.access import HEAP, NAME, RECORD_LIMIT, Ours
 from tests.support.local.brokers.cluster import Running
 
@@ -154,6 +155,7 @@ def test_record_with_a_forged_huge_length_is_rejected_without_exhausting_the_hea
     assert "OutOfMemoryError" not in broker.log.read_text()
 
 
+@takes_long
 def test_snappy_block_with_a_forged_huge_length_is_rejected_without_exhausting_the_heap(
     broker: Running, admin_config: dict[str, str]
 ) -> None:
