@@ -8,6 +8,7 @@ is one replica, so the ledger's records can come only from the restored volumes.
 import pytest
 
 from tests.support.aws.simulated.ec2 import tags_of
+from tests.support.execution.thorough import takes_long
 from tests.support.scenarios.aws import (
     ALIAS,
     HOST,
@@ -112,6 +113,7 @@ def test_unencrypted_volume_and_its_snapshots_are_deleted(cluster, aws):
     assert list_resources(aws, "Snapshot") == {}
 
 
+@takes_long
 def test_restore_the_volumes_from_snapshots(cluster, aws):
     """They are taken while Kafka runs. A file that is written afterwards is gone, and
     applications are denied until `site` and `access` have finished.

@@ -15,6 +15,7 @@ from tests.support.cluster.git_clones import commit_all
 from tests.support.disks import at_rest
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, INSTALLED
 from tests.support.key_services import softhsm, vault
 from tests.support.scenarios import decommission, team
@@ -73,6 +74,7 @@ def test_install(cluster):
     cluster.issue_bundles()
 
 
+@takes_long
 def test_timer_renews_from_a_clone_that_never_pulls(cluster):
     """The folder stays in Git from here on."""
     team.share_folder(cluster)
@@ -109,6 +111,7 @@ def test_timer_renews_from_a_clone_that_never_pulls(cluster):
         assert machine.run("find /etc -name 'strongbox*' ! -type d").stdout == ""
 
 
+@takes_long
 def test_outdated_clone_unlocks_but_does_not_deploy(cluster):
     record = cluster.ssh(HOST, RECORD)
     cluster.tool("reboot", HOST)
@@ -189,6 +192,7 @@ def test_patch_reboot_and_unlock_through_kmip(cluster, kmip):
     assert kmip.asked > requests
 
 
+@takes_long
 def test_heap_dump_is_refused_on_a_full_volume(cluster):
     free = int(cluster.ssh(HOST, "df -B1 --output=avail /srv/strongbox").split()[-1])
     cluster.ssh(HOST, f"umask 077; fallocate -l {free - (128 << 20)} /srv/strongbox/filler")
